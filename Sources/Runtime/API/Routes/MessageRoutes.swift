@@ -122,8 +122,10 @@ enum MessageRoutes {
             page = try await read(after: after)
         } catch let error as WorkflowError where error.code == .invalidPage && request.wantsEvents {
             // A browser would neither show an error nor reconnect after it.
-            guard let after, StreamPosition(after) != nil else { throw error }
-            (page, gap) = (try await read(after: after + StreamPosition.skipMark), "event: dropped\ndata: {}\n\n")
+            guard after.map({ StreamPosition($0) != nil }) ?? true else { throw error }
+            (page, gap) = (
+                try await read(after: (after ?? "") + StreamPosition.skipMark), "event: dropped\ndata: {}\n\n"
+            )
         }
         guard request.wantsEvents else { return .json(WorkflowJSON.value(page).bytes) }
         // 204 tells such a client not to reconnect.

@@ -29,6 +29,7 @@ extension WorkflowEngine {
         // What was emitted before the call is seen.
         try await namingErrors { [environment] in try await environment.client.barrier() }
         if after == nil { position.execution = try await lastShortenedExecution(of: name, key) ?? 1 }
+        var hasWaited = false
         // The store can be ahead of the state, also in a restored fleet.
         var emptied = StreamPosition(execution: 0, number: 0)
         while true {
@@ -47,11 +48,12 @@ extension WorkflowEngine {
                 if emptied.execution == position.execution { found.dropped = max(found.dropped, emptied.number) }
                 if position.number < found.dropped {
                     let last = StreamPosition(execution: position.execution, number: found.dropped - 1).text
-                    if let after, mark.isEmpty {
+                    if after != nil || hasWaited, mark.isEmpty {
                         throw WorkflowError(
                             .invalidPage,
                             "stream '\(name)' keeps only its last values, and has dropped those from \(position.text) "
-                                + "to \(last); to skip dropped values, read after '\(after)\(StreamPosition.skipMark)'")
+                                + "to \(last); to skip dropped values, read after '\(after ?? "")\(StreamPosition.skipMark)'"
+                        )
                     }
                     position.number = found.dropped
                     if found.dropped >= found.count { continue }
@@ -70,6 +72,7 @@ extension WorkflowEngine {
             let cancelTimer = environment.loop.promise(bell, fulfilledAt: deadline, with: ()).cancel
             defer { cancelTimer() }
             try await bell.wait()
+            hasWaited = true
             guard !environment.bells.isClosed else {
                 throw WorkflowError(.stopped, "\(node) is shutting down; use another node")
             }

@@ -112,6 +112,22 @@ import Testing
         }
     }
 
+    @Test("a reader that waits for the first value gets an error if that value is dropped before it is read")
+    func firstValue() async throws {
+        let workflow = Workflow("bursting", version: 1) { (_: Int, context: WorkflowContext) async throws -> Int in
+            try await context.sleep(for: .seconds(3))
+            // The emits wait for this write, and are then committed together.
+            try await context.checkpoint("other", 0)
+            for value in 0..<10 { try await context.emit(value) }
+            return 0
+        }
+        try await withSimulation(seed: 1, workflows: [workflow], configure: Self.configure) { simulation in
+            try await simulation.submit(workflow, id: "a", input: 0)
+            let error = await #expect(throws: WorkflowError.self) { try await values(simulation.node(2)) }
+            #expect(error?.message.hasSuffix("read after '~'") == true)
+        }
+    }
+
     @Test("a step of a fork fails if it reads a value that the source has dropped")
     func fork() async throws {
         let workflow = Workflow("counting", version: 1) { (_: Int, context: WorkflowContext) async throws -> Int in
