@@ -189,7 +189,9 @@ async def test_a_renamed_input_field_pauses_a_strict_run_that_was_delayed():
         assert "'cents' of the input" in await until_paused(run)
 
 
-async def test_a_renamed_input_field_pauses_a_delayed_strict_run_on_a_worker():
+async def test_a_renamed_input_field_pauses_a_delayed_strict_run_on_a_worker(caplog):
+    caplog.set_level("INFO", "flotilla.node")
+
     @flotilla.workflow(strict=True)
     async def billing(order: record("Order", "total")):
         return order.total

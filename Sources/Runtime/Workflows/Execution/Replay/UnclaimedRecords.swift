@@ -415,9 +415,14 @@ struct UnclaimedRecords {
             let time = patches[patch]
         else { return nil }
         func isOpen(_ record: RecordKey) -> Bool {
-            record.kind == .sleep
-                ? run.timers[record.key]?.firedAt == nil
-                : record.kind == .receipt && run.messages?.receipt(of: record.key) == nil
+            let key = record.key
+            return switch record.kind {
+            case .sleep:
+                run.timers[key].map { $0.firedAt == nil && !Run.Timer.isTimeout($0.fingerprint, name: key.name) }
+                    == true
+            case .receipt: run.messages?.receipt(of: key) == nil
+            default: ConditionKey(step: key) != nil && run.steps[key] == nil
+            }
         }
         return !times.isEmpty || passed.contains { $0.value > time && isOpen($0.key) } ? patch.key : nil
     }
