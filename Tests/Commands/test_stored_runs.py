@@ -1,6 +1,8 @@
 """Runs on disk, with the real RocksDB and the optimized executable."""
 
+import re
 import shutil
+import urllib.request
 
 from fleet import CommandTest, Fleet, Node
 from processes import eventually, run
@@ -41,6 +43,10 @@ class StoredRuns(CommandTest):
             assert sizes and max(sizes) < 300_000, sizes
 
         eventually(has_small_snapshots)
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{node.http}/metrics") as page:
+            gauges = dict(re.findall(r"^(flotilla_stored_\w+) (\d+)$", page.read().decode(), re.MULTILINE))
+        self.assertGreaterEqual(int(gauges["flotilla_stored_runs"]), RUNS)
+        self.assertGreater(int(gauges["flotilla_stored_run_bytes"]), RUNS * 300_000)
         fleet.kill(7)
         self.assertIn("every checksum matches", run("storage", "verify", node.data).output)
         self.check(fleet.add(7).wait_until_ready(), "r0")
