@@ -31,7 +31,8 @@ extension NodeServices {
         return [
             ("stored_runs", "Idle runs that this node has on disk only.", UInt64(runs)),
             (
-                "stored_run_bytes", "Size of the runs on disk before compression, without their checkpoint history.",
+                "stored_run_bytes",
+                "Size of the runs on disk before compression, without checkpoints and archived large values.",
                 bytes
             ),
             ("run_cache_bytes", "Estimated size of the idle runs in memory.", UInt64(clamping: cached)),

@@ -39,6 +39,7 @@ extension WorkflowOperation.ArchiveEnded: ReplicatedOperation {
             }
             state.changes.checkpoints += content ?? []
         }
+        state.runs.stored.turnover += taken
         return OperationResult(hasMore: UInt64(state.archivableBytes) > keptBytes)
     }
 }
