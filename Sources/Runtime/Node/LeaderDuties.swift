@@ -36,11 +36,15 @@ package final class LeaderDuties: Sendable {
     private let retention: RetentionKeeper
     private let keptRuns: WorkflowRetention
     private let cacheBytes: Int
+    private let loadBytes: Int
 
     /// - Parameters:
     ///   - executorTimeout: a node that was silent for longer loses its runs.
     ///   - limits: say how many runs one command removes, and how much stays in memory of those that have ended.
-    package init(executorTimeout: Duration, retention: RetentionPolicy, limits: WorkflowLimits) {
+    package init(executorTimeout: Duration, retention: RetentionPolicy, limits: WorkflowLimits, memoryBytes: Int = .max)
+    {
+        // An active run takes several times its size.
+        loadBytes = memoryBytes / 32
         self.executorTimeout = executorTimeout
         (keptRuns, cacheBytes) = (retention.finished, max(0, limits.runCacheBytes))
         self.retention = RetentionKeeper(
@@ -192,8 +196,10 @@ package final class LeaderDuties: Sendable {
             }.map { WorkflowOperations.loseExecutor($0.node, registration: $0.registration) }
             let duty = retentionDuty(in: machine, of: id, core, at: retentionTime)
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
+            let share = loadBytes / max(1, core.hosted.count - 1)
             let assigning =
-                mayAssign ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow) : .nothing
+                mayAssign
+                ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow, loadBytes: share) : .nothing
             let queues = queueDuty(
                 in: machine, of: id, core, isHeld: retentionTime == nil || members.isEmpty, confirmed: confirmed)
             let watching = lagging.isEmpty ? LeaderDuty.nothing : .asked

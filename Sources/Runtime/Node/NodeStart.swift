@@ -58,7 +58,7 @@ struct NodeStart {
             level: level, checkpoints: store.checkpoints,
             duties: LeaderDuties(
                 executorTimeout: configuration.executorFailureTimeout, retention: configuration.retentionPolicy,
-                limits: configuration.limits))
+                limits: configuration.limits, memoryBytes: configuration.admission.memoryBytes))
         var parts = NodeCore.Parts(
             identity: identity, boot: store.boot, address: configuration.advertise ?? configuration.listen,
             loop: environment.loop, network: environment.network, store: store.store,

@@ -81,6 +81,7 @@ public final class WorkflowStateMachine: StateMachine {
     /// The same for `StoreRuns`.
     package var evictionProposedAt: MonotonicTime?
     package var eviction = Eviction()
+    package var loadBudget = LoadBudget()
     /// Kept only while this replica leads.
     package var lateRuns = LateRuns()
 

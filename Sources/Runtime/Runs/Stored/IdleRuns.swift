@@ -54,7 +54,7 @@ extension Run {
     /// A larger run stays in memory, because encoding it would stall the loop.
     static let storedBytesMax = 32 << 20
 
-    fileprivate var isIdle: Bool { status != .running || isDormant || isQueued }
+    var isIdle: Bool { status != .running || isDormant || isQueued }
 
     fileprivate var estimatedBytes: Int {
         let record = 128

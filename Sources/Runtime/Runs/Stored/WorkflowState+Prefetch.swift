@@ -17,8 +17,8 @@ extension WorkflowState {
         case .registerExecutor(let node): sequences = parked(limit: inline, alsoOf: node.capabilities.map(\.name))
         case .loseExecutor: sequences = parked(limit: inline)
         case .assignRuns(let order):
-            sequences = unassigned(limit: Int(order.limit)).parked
-            if order.wakes, !mutated(.missesPrefetch) { sequences += due(limit: Int(order.limit), by: context.time) }
+            let wakes = order.wakes && !mutated(.missesPrefetch)
+            sequences = nextAssignments(limit: Int(order.limit), wakingUntil: wakes ? context.time : nil)
         case .advanceQueues(let order):
             sequences = storedFronts(limit: Int(order.limit), at: context.time)
             sequences += queues.timers(dueBy: context.time, timeoutClock, limit: Int(order.limit))
@@ -27,6 +27,12 @@ extension WorkflowState {
         default: return named(operation.subject)
         }
         return sequences.compactMap { runs.stored[sequence: $0] }
+    }
+
+    /// The runs that `assignWaiting` would assign, in its order.
+    func nextAssignments(limit: Int, wakingUntil time: Int64?) -> [UInt64] {
+        let (orphans, parked) = unassigned(limit: limit)
+        return orphans + parked + (time.map { due(limit: limit - orphans.count - parked.count, by: $0) } ?? [])
     }
 
     private func parked(limit: Int, alsoOf names: [String] = []) -> [UInt64] {

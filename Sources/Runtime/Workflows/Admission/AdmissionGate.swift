@@ -86,7 +86,7 @@ package final class AdmissionGate: Sendable {
         throw WorkflowError(
             .overloaded,
             "this node uses \(load.memory >> 20) MiB of memory, and rejects new work above "
-                + "\(limits.memoryBytes >> 20) MiB; try again later, use another node, or prune finished runs"
+                + "\(limits.memoryBytes >> 20) MiB; try again later, or use another node"
         )
     }
 
@@ -110,7 +110,7 @@ package final class AdmissionGate: Sendable {
     package var warning: String? {
         guard now != nil, isFull(memory(), runBytes: load.runBytes) else { return nil }
         return "this node rejects new work, because it uses more than \(limits.memoryBytes >> 20) MiB of memory: raise "
-            + "--max-memory, or prune finished runs"
+            + "--max-memory, or start fewer runs at a time"
     }
 
     package func countRefusal() { state.withLock { $0.refused += 1 } }

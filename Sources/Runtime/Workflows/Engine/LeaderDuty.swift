@@ -23,7 +23,8 @@ extension WorkflowStateMachine {
     package static let assignmentPortion = 1_000
 
     /// Assigns orphans and parked runs, and wakes dormant runs that are due, one portion at a time. Loop only.
-    package func assignmentDuty(now: MonotonicTime, wallNow: WallTime) -> LeaderDuty {
+    /// - Parameter loadBytes: see `LoadBudget`.
+    package func assignmentDuty(now: MonotonicTime, wallNow: WallTime, loadBytes: Int = .max) -> LeaderDuty {
         let (orphans, parked) = state.unassigned(limit: 1)
         let first = state.assignments.firstWake
         let wakes = first.map { $0.time <= wallNow.nanoseconds && hasRoom(for: $0, now, wallNow) } ?? false
@@ -31,8 +32,12 @@ extension WorkflowStateMachine {
             return first.flatMap { $0.time == .max ? nil : .later($0.time) } ?? .nothing
         }
         if let last = assignmentProposedAt, last.duration(to: now) < LeaderDuty.retryInterval { return .asked }
+        let time = wallNow.nanoseconds
+        let limit = loadBudget.take(
+            Self.assignmentPortion, wakingUntil: wakes ? time : nil, in: state, bytesMax: loadBytes, at: now)
+        guard limit > 0 else { return .later(time) }
         assignmentProposedAt = now
-        return .ask(WorkflowOperation.assignRuns(limit: UInt32(Self.assignmentPortion), wakes: wakes).encoded)
+        return .ask(WorkflowOperation.assignRuns(limit: UInt32(limit), wakes: wakes).encoded)
     }
 
     /// Ends delays, times runs out and admits queued runs that no other command has admitted. Loop only.

@@ -99,6 +99,31 @@ import Testing
         }
     }
 
+    @Test("timers that are due together load only as many large runs as the memory limit allows")
+    func pacedTimers() async throws {
+        let active = Lock((now: 0, most: 0))
+        let large = Workflow("large", version: 1) { (input: String, context: WorkflowContext) async throws -> Int in
+            try await context.sleep(for: .seconds(600))
+            try await context.step("enter") { _ in active.withLock { $0 = ($0.now + 1, max($0.most, $0.now + 1)) } }
+            try await context.sleep(for: .seconds(2))
+            try await context.step("leave") { _ in active.withLock { $0.now -= 1 } }
+            return input.count
+        }
+        @Sendable func configure(_ configuration: inout NodeConfiguration) {
+            Self.configure(&configuration)
+            configuration.admission.memoryBytes = 32 * 35_000
+        }
+        try await withSimulation(seed: 1, workflows: [large], configure: configure) { simulation in
+            for id in 0..<12 {
+                try await simulation.submit(large, id: "r\(id)", input: String(repeating: "x", count: 10_000))
+            }
+            try await until(12, areStoredIn: simulation)
+            await simulation.skip(.seconds(600))
+            for id in 0..<12 { #expect(try await simulation.result(of: "r\(id)", as: Int.self) == 10_000) }
+        }
+        #expect(active.withLock { $0.most } == 3)
+    }
+
     @Test("a node that learns of a run's end from a snapshot returns its result")
     func resultFromSnapshot() async throws {
         try await withSimulation(seed: 1, workflows: [waiting], configure: Self.configure) { simulation in
