@@ -174,16 +174,28 @@ private struct BulkRunner {
     private func announce() async throws -> String? {
         let (router, order) = (try router, state.order)
         var (ids, next) = (state.ids ?? [], String?.none)
+        func warn(of runs: String) {
+            context.logger.warning(
+                "could not announce the cancellation to \(runs); a parent's end may terminate them without cleanup")
+        }
         if state.ids == nil {
             let page = try await router.list(order.filter, after: state.cursor, limit: BulkRequest.idsMax)
             ids = page.runs.filter { $0.parent.map { !InternalID.isInternal($0) } == true }.map(\.workflowID)
             next = page.next
+            if page.isPartial { warn(of: "the children in clusters that do not respond") }
         }
         for start in stride(from: 0, to: ids.count, by: Self.batchMax) {
             // A cluster that is down must not keep the others' runs from being cancelled.
-            _ = await concurrently(ids[start...].prefix(Self.batchMax)) {
-                try? await router.perform(AnnounceCancellation(id: $0, order: order), on: $0)
-            }
+            let missed = await concurrently(ids[start...].prefix(Self.batchMax)) { id -> String? in
+                do {
+                    _ = try await router.perform(AnnounceCancellation(id: id, order: order), on: id)
+                    return nil
+                } catch {
+                    return (error as? WorkflowError)?.code == .notFound ? nil : "'\(id)' (\(error))"
+                }
+            }.compactMap { $0 }
+            try Task.checkCancellation()
+            if let first = missed.first { warn(of: "\(missed.count) runs, such as \(first)") }
         }
         try Task.checkCancellation()
         return next
