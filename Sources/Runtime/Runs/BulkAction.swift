@@ -106,12 +106,17 @@ package struct BulkOrder: Codable, Sendable {
             case .terminate: run.status == .terminated
             case .pause: run.status == .paused
             // A run that has paused or failed again is not changed a second time.
-            case .resume: run.status != .paused || run.intervention?.requestedAt ?? 0 > began
+            case .resume:
+                run.status != .paused && !run.hasUnfinishedCleanup || run.intervention?.requestedAt ?? 0 > began
             case .retry: !run.isRetainedAsFailure || run.finishedAt ?? .max >= began
             case .signal: change.isApplied(to: run)
             case .prune: false
             }
         if target?.isReached(by: run) ?? isDone { return .alreadyDone }
+        let selectsTimeouts = filter.attributes[QueueAttribute.timedOut.text] == QueueAttribute.yes.text
+        if action == .retry, run.status == .terminated, !selectsTimeouts, !run.hasUnfinishedCleanup {
+            return .notSelected
+        }
         if action == .prune, run.finishedAt ?? 0 > began { return .notSelected }
         return filter.includes(run, key, status: run.status) ? .due : .notSelected
     }

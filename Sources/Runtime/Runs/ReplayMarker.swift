@@ -78,6 +78,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case doubtful
         /// Code without this taken patch has started a step, which may be the patch's old side.
         case unpatched
+        /// A run with a timeout has started or awaited this child in a shield.
+        case shielded
+        /// The end of its parent has not terminated the run, because it was cancelled.
+        case spared
     }
 
     package var kind: Kind

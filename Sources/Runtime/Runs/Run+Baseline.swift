@@ -67,6 +67,7 @@ extension ReplayMarker {
     static let restarted = ReplayMarker(.restarted, RecordKey(.step, StepKey("timeouts", 0)))
     /// A retry has reopened a run that was stopped from outside, perhaps on its way to a failure.
     static let reopened = ReplayMarker(.restarted, RecordKey(.step, StepKey("function", 0)))
+    static let spared = ReplayMarker(.spared, RecordKey(.step, StepKey("function", 0)))
 
     package static func retried(at time: Int64) -> ReplayMarker {
         ReplayMarker(.retried, RecordKey(.step, StepKey("failure", UInt64(clamping: time))))

@@ -4,6 +4,15 @@ import FlotillaValues
 extension Run {
     private static let warningsMax = 20
 
+    private var relationWarnings: [String] {
+        guard !status.isFinished, let relations else { return [] }
+        var warnings = relations.outbox.elements.compactMap { $0.value.retryWarning }
+        if cancellation != nil, steps[ReplayMarker.spared.key] != nil {
+            warnings.append("its parent has ended, and the run stays open until it has cleaned up or is terminated")
+        }
+        return warnings
+    }
+
     /// The facts that an operator should know, and that the run's status does not show.
     var warnings: [String] {
         var markers: [(time: Int64, marker: ReplayMarker)] = []
@@ -22,7 +31,7 @@ extension Run {
             lost < RunTraps.suspiciousDeaths
             ? [] : ["the run has lost \(lost) workers without progress; each worker tries one such suspect at a time"]
         let all =
-            suspicion
+            suspicion + relationWarnings
             + unreceivedMessages.map { box, count in
                 "the run finished without receiving \(count) of its messages to \(box.kind) '\(box.name)'"
             } + markers.sorted { $0.time < $1.time }.compactMap { warning($0.marker) }
@@ -85,7 +94,7 @@ extension ReplayMarker {
             .awaited,
             .inexact,
             .stale,
-            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched:
+            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared:
             nil
         }
     }

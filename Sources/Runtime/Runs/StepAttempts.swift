@@ -114,3 +114,9 @@ extension Run {
         progress[step]?.begunAt = 0
     }
 }
+
+extension WorkflowFailure {
+    /// Of a step whose task was cancelled.
+    package static let cancelledStep = WorkflowFailure(
+        type: "CancellationError", message: "the task of the step was cancelled")
+}

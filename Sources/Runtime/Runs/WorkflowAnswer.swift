@@ -65,7 +65,7 @@ package struct OperationResult: Hashable, Sendable {
     package var registration: UInt64 = 0
     /// How many runs were removed.
     package var prunedCount: UInt64 = 0
-    /// There are more to remove, for another command.
+    /// There are more to remove, for another command. After `finishRun`: the run was reopened at once.
     package var hasMore = false
     /// The number of the transfer that a run is exported by.
     package var sequence: UInt64 = 0

@@ -58,7 +58,7 @@ extension WorkflowState {
         guard let sequence = runs.read(key, { $0.sequence }) else { return }
         transition(key) { run in
             for step in run.failingCleanup { run.attempts.update(step) { $0.nextAt = $0.failedAt } }
-            run.retryChildren(including: [], startedFrom: run.cancellation?.requestedAt ?? .max, context)
+            run.retryChildren(including: [], only: run.childrenOfCleanup, context)
             (run.status, run.owner, run.finishedAt, run.intervention) = (.parked, nil, nil, nil)
         }
         noteOutbox(key)
@@ -100,13 +100,28 @@ extension Run {
             && relations?.outbox.elements.contains(where: \.value.followsParentsEnd) == true
     }
 
-    /// Whether the run has failed for a cause that precedes its last retry. Only now is it known that the function does
-    /// not handle that failure.
+    /// Whether the run has failed only for causes that precede its last retry. Only now is it known that the function
+    /// does not handle them.
     var isOwedRetry: Bool {
         guard status == .failed, cancellation == nil, let retryPlan, !retryPlan.isCompensated,
             let retriedAt = steps[ReplayMarker.reopened.key]?.recordedAt, retriedAt >= startedAt
         else { return false }
-        return firstFailure(of: retryPlan) ?? .max < retriedAt
+        // The steps that the failure has cancelled are no causes.
+        var causes = retryPlan
+        causes.interruptedSteps = []
+        causes.steps.removeAll { attempts[$0]?.failure == .cancelledStep }
+        return failureTimes(of: causes).max() ?? .max < retriedAt
+    }
+
+    /// The children that are shielded, or were started after the function got its cancellation.
+    fileprivate var childrenOfCleanup: Set<StepKey> {
+        let deliveredAt = steps[.endRequest]?.recordedAt ?? .max
+        var keys: Set<StepKey> = []
+        relations?.children.visit { key, child in
+            let isShielded = steps[ReplayMarker(.shielded, RecordKey(.step, key)).key] != nil
+            if isShielded || child.startedAt > deliveredAt { keys.insert(key) }
+        }
+        return keys
     }
 
     var planForRetry: RetryPlan? {
@@ -151,10 +166,12 @@ extension Run {
     }
 
     /// The time of the first outcome that a retry forgets.
-    fileprivate func firstFailure(of plan: RetryPlan) -> Int64? {
+    fileprivate func firstFailure(of plan: RetryPlan) -> Int64? { failureTimes(of: plan).min() }
+
+    private func failureTimes(of plan: RetryPlan) -> [Int64] {
         let keys = plan.steps + plan.interruptedSteps + plan.children.map { ChildKey.end(of: $0.key) }
         let times = keys.compactMap { attempts[$0]?.failedAt ?? steps[$0]?.recordedAt }
-        return (times + plan.timers.compactMap { timers[$0]?.firedAt }).min()
+        return times + plan.timers.compactMap { timers[$0]?.firedAt }
     }
 
     fileprivate mutating func forget(_ plan: RetryPlan, _ context: ApplyContext) {
@@ -188,12 +205,12 @@ extension Run {
 
     /// Asks the open children to retry. An abandoned child is left alone unless the parent was waiting for it.
     fileprivate mutating func retryChildren(
-        including awaited: Set<StepKey>, startedFrom: Int64 = .min, _ context: ApplyContext
+        including awaited: Set<StepKey>, only selected: Set<StepKey>? = nil, _ context: ApplyContext
     ) {
         guard relations != nil else { return }
         let epoch = epoch
         withRelations { relations in
-            for (key, child) in relations.children.sorted() where child.startedAt >= startedFrom {
+            for (key, child) in relations.children.sorted() where selected?.contains(key) != false {
                 guard child.policy != .abandon || awaited.contains(key), !(child.end.map(Self.isCompletion) ?? false)
                 else { continue }
                 // The number that the message gets is higher than that of any earlier retry.

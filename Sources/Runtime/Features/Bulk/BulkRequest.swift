@@ -66,6 +66,12 @@ public struct BulkRequest: Codable, Sendable {
         if action == .retry, filter.attributes[QueueAttribute.timedOut.text] == QueueAttribute.yes.text {
             return [.failed, .cancelled, .terminated]
         }
+        // Unfinished cleanup continues only if the filter asks for terminated runs alone.
+        if target == nil, subject != .jobs, action == .resume || action == .retry,
+            WorkflowStatus.allCases.filter({ filter.includes($0) }) == [.terminated]
+        {
+            return [.terminated]
+        }
         return target == nil ? action.statuses : WorkflowTarget.statuses
     }
 

@@ -66,6 +66,8 @@ package final class OutboxDispatcher<World: OutboxAccess>: Sendable {
     package static var retriesMax: Int { 64 }
     /// Pairs whose delivery has failed and that have left their places; more keep theirs while they pause.
     package static var failingMax: Int { 10_000 }
+    /// It comes after about a minute.
+    private static var reportedAttempt: Int { 20 }
     private struct State {
         /// Those that have a place.
         var served: Set<OutboxChain.ID> = []
@@ -215,6 +217,9 @@ package final class OutboxDispatcher<World: OutboxAccess>: Sendable {
                 return
             }
             attempt += 1
+            if attempt == Self.reportedAttempt, let warning = delivery.message.retryWarning {
+                world.log("run '\(delivery.from.workflowID)': \(warning)", group: group, isError: true)
+            }
             guard !delivery.sparesSlot, hasPlace || beginRetry() else { continue }
             let result = await deliver(delivery, of: group)
             if !hasPlace { state.withLock { $0.retries -= 1 } }

@@ -10,7 +10,9 @@ extension Run {
         source.steps.visit { key, step in
             guard key.isReplayState else { return }
             switch ReplayMarker(key)?.kind {
-            case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?, .idle?, .received?, .batch?: return
+            case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?, .idle?, .received?, .batch?, .shielded?,
+                .spared?:
+                return
             case .added?, .bypassed?, .edited?, .shifted?, .drawn?, .ignoredMember?, .overtaken?, .overlapping?:
                 if step.recordedAt >= moment { return }
             default: break

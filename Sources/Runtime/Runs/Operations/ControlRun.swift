@@ -82,6 +82,11 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
                 run.relations?.isClosedByParent = false
             }
         }
+        if action == .terminate, context.featureLevel >= FeatureLevel.release4,
+            state.runs.read(key, { !$0.status.isFinished && $0.relations?.isClosedByParent == true }) == true
+        {
+            state.update(key) { $0.relations?.isClosedByParent = false }
+        }
         return try state.control(workflowID, action, reason: reason, context)
     }
 }

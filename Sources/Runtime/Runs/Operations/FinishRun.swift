@@ -92,7 +92,7 @@ extension WorkflowOperation.FinishRun: ReplicatedOperation {
         }
         if retryPlan != nil, state.runs.read(key, { $0.isOwedRetry }) == true {
             try state.retry(key, context)
-            return OperationResult()
+            return OperationResult(hasMore: true)
         }
         state.closeRelations(key, time: context.time)
         return answer

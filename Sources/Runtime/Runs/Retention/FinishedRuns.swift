@@ -52,5 +52,5 @@ package struct FinishedRuns: Sendable {
 }
 
 extension Run {
-    var isRetainedAsFailure: Bool { status == .failed || isTimedOut }
+    var isRetainedAsFailure: Bool { status == .failed || isTimedOut || hasUnfinishedCleanup }
 }

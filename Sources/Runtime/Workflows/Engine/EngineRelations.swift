@@ -16,6 +16,13 @@ extension WorkflowEngine {
     ) async throws {
         try await proposing(
             .closeChild(workflowID: id, parent: parent, policy, hasTimedOut: hasTimedOut, sparesCleanup: sparesCleanup))
+        guard sparesCleanup, policy == .terminate, let run = try? await recordedRun(RunKey(defaultNamespace, id)),
+            run.relations?.parent?.runID == parent, !run.status.isFinished
+        else { return }
+        environment.logger.log(
+            run.status == .running ? .info : .warning,
+            "the cancelled run '\(id)' is \(run.status), and outlives its parent until it has cleaned up or is terminated",
+            [:])
     }
 
     package func announceCancellation(of id: String) async throws {

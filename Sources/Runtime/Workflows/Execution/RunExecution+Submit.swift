@@ -40,7 +40,9 @@ extension RunExecution {
             state.withLock { $0.eviction.closeCommand() }
             switch result {
             case .success(let result):
-                if case .finishRun(let finish) = operation { reportEnd(finish.result, result.unreceivedCount) }
+                if case .finishRun(let finish) = operation, !result.hasMore {
+                    reportEnd(finish.result, result.unreceivedCount)
+                }
                 done?(result)
             case .failure(let error): refused?(stopping(error))
             }

@@ -6,6 +6,7 @@ import Testing
 @testable import FlotillaFeatures
 @testable import FlotillaFleet
 @testable import FlotillaNode
+@testable import FlotillaRouting
 @testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
@@ -156,6 +157,154 @@ struct InterruptedCleanupTests {
             await simulation.advance(by: .seconds(15))
         }
         #expect(effects.lines.contains("refund") == !["terminate", "only the parent"].contains(end))
+    }
+
+    private let log = Notes()
+
+    private func simulate(
+        _ workflows: [any RegisterableWorkflow], _ body: @escaping @Sendable (SimulatedCluster) async throws -> Void
+    ) async throws {
+        let logger = FlotillaLogger(level: .warning) { [log] _, message, _ in log.add("\(message)") }
+        try await withSimulation(seed: 1, nodes: 1, workflows: workflows, configure: { $0.logger = logger }, body)
+    }
+
+    /// Starts the child "c", and fails after 2 s until it is retried.
+    private func failingParent(of child: Workflow<Int, Int>, _ policy: ParentClosePolicy = .terminate) -> Workflow<
+        Int, Int
+    > {
+        let hasFailed = Lock(false)
+        return Workflow("outer", version: 1) { _, context in
+            let child = try await context.child(child, id: "c", input: 0, whenParentEnds: policy)
+            try await context.sleep(for: .seconds(2))
+            try await context.step("check") { _ in
+                if hasFailed.withLock({ $0 }) { return }
+                hasFailed.withLock { $0 = true }
+                throw Samples.Refusal()
+            }
+            return try await child.result()
+        }
+    }
+
+    @Test("continued cleanup reopens its own children and no others", arguments: [false, true])
+    func cleanupChildren(isShielded: Bool) async throws {
+        let child = Workflow<Int, Int>("inner", version: 1) { seconds, context in
+            try await context.sleep(for: .seconds(seconds))
+            return 0
+        }
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            let forward = try await context.child(child, id: "forward", input: 50)
+            func refund() async throws -> Int { try await context.child(child, id: "refund", input: 40).result() }
+            if isShielded { return try await context.shielded(refund) }
+            do { return try await forward.result() } catch { return try await refund() }
+        }
+        try await simulate([parent.strict(), child]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(parent, id: "p", input: 0, options: Self.options)
+            await simulation.advance(by: .seconds(60))
+            try await node.control("p", .resume)
+            await simulation.advance(by: .seconds(3))
+            #expect(try await node.describe("p").info.status == .completed)
+            #expect(try await node.describe("refund").info.status == .completed)
+            #expect(try await node.describe("forward").info.status == .terminated)
+        }
+    }
+
+    @Test(
+        "a reopened child fails, and is reported, only if one of its joined failures is new", arguments: [false, true])
+    func joinedFailures(isNew: Bool) async throws {
+        let child = Workflow<Int, Int>("inner", version: 1) { [effects] _, context in
+            var errors: [any Error] = []
+            for name in ["a", "b"] {
+                do {
+                    try await context.step(name) { _ in
+                        defer { effects.add(name) }
+                        if !effects.lines.contains(name) { throw WorkflowError(.rejected, name) }
+                    }
+                } catch {
+                    errors.append(error)
+                }
+                if name == (isNew ? "a" : "b") { try await context.sleep(for: .seconds(4)) }
+            }
+            if errors.isEmpty { return 0 }
+            let joined: any Error = Samples.Refusal()
+            context.execution.state.withLock { [errors] in $0.failures.join(joined, causes: errors) }
+            throw joined
+        }
+        let parent = failingParent(of: child)
+        try await simulate([parent, child]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(parent, id: "p", input: 0)
+            await simulation.advance(by: .seconds(3))
+            try await node.control("p", .retry)
+            await simulation.advance(by: .seconds(10))
+            #expect(try await node.describe("c").info.status == (isNew ? .failed : .completed))
+        }
+        #expect(log.lines.count { $0 == "run failed" } == (isNew ? 3 : 1))
+    }
+
+    @Test("a paused child that an aborted bulk cancellation has marked is reported, compensates, and is retried")
+    func markedChild() async throws {
+        let payment = payment { _ in }
+        let parent = failingParent(of: payment)
+        try await simulate([parent, payment]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(parent, id: "p", input: 0)
+            await simulation.advance(by: .seconds(1))
+            let order = BulkOrder(action: .cancel, filter: WorkflowFilter(), reason: "", signal: nil)
+            _ = try await node.running().router.perform(AnnounceCancellation(id: "c", order: order), on: "c")
+            try await node.control("c", .pause)
+            await simulation.advance(by: .seconds(3))
+            #expect(try await node.describe("c").warnings?.contains { $0.hasPrefix("its parent has ended") } == true)
+            try await node.control("p", .retry)
+            await simulation.advance(by: .seconds(120))
+            #expect(try await node.describe("p").warnings?.contains { $0.hasPrefix("the retry waits") } == true)
+            try await node.control("c", .resume)
+            await simulation.advance(by: .seconds(15))
+            #expect(try await node.describe("c").warnings?.isEmpty != false)
+        }
+        #expect(effects.lines == ["charge", "refund", "charge"])
+        for text in ["outlives its parent", "the retry waits"] { #expect(log.lines.count { $0.contains(text) } == 1) }
+    }
+
+    @Test("terminating a run that its parent has cancelled terminates its cancelled children")
+    func terminatedInCleanup() async throws {
+        let payment = payment { try await $0.clock.sleep(for: .seconds(900)) }
+        let child = Workflow<Int, Int>("inner", version: 1) { _, context in
+            try await context.shielded { try await context.child(payment, id: "g", input: 0).result() }
+        }
+        let parent = failingParent(of: child, .cancel)
+        try await simulate([parent, child, payment]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(parent, id: "p", input: 0)
+            await simulation.advance(by: .seconds(3))
+            try await node.control("g", .cancel)
+            try await node.control("c", .terminate)
+            await simulation.advance(by: .seconds(3))
+            #expect(try await node.describe("g").info.status == .terminated)
+        }
+    }
+
+    @Test("a bulk operation continues unfinished cleanup only on request", arguments: [BulkAction.resume, .retry])
+    func unfinishedInBulk(action: BulkAction) async throws {
+        let isDown = Lock(true)
+        let payment = payment { _ in if isDown.withLock({ $0 }) { throw Samples.Refusal() } }
+        try await simulate([payment]) { simulation in
+            let node = try simulation.node(1)
+            let options = StartOptions(timeout: .seconds(2), gracePeriod: .seconds(3))
+            for id in ["r", "other"] { try await node.start(payment, id: id, input: 0, options: options) }
+            await simulation.advance(by: .seconds(1))
+            try await node.control("r", .cancel)
+            try await node.control("other", .terminate)
+            await simulation.advance(by: .seconds(10))
+            isDown.withLock { $0 = false }
+            for statuses in [WorkflowStatus.allCases, [.terminated]] {
+                #expect(try await node.describe("r").info.status == .terminated)
+                _ = try await node.bulk.start(BulkRequest(action, WorkflowFilter(statuses: statuses)))
+                await simulation.advance(by: .seconds(3))
+            }
+            #expect(try await node.describe("r").info.status == .cancelled)
+            #expect(try await node.describe("other").info.status == .terminated)
+        }
     }
 
     @Test("a cancellation ends the delay of a retried run")

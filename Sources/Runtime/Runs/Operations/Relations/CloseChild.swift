@@ -55,11 +55,14 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         // Its grace period ends it, and it may be compensating.
         if run.isTimedOut { return OperationResult(wasDone: true) }
         let reason = "its parent has ended"
-        if sparesCleanup, policy != .abandon {
+        var policy = policy
+        if sparesCleanup, policy == .terminate {
             if run.cancellation != nil || run.expectsCancellation {
-                return try state.control(workflowID, .cancel, reason: reason, context)
-            }
-            if hasTimedOut, policy == .terminate, state.fireImminentTimeout(of: key, context) {
+                policy = .cancel
+                if run.steps[ReplayMarker.spared.key] == nil {
+                    state.update(key) { $0.record(Array("true".utf8), as: ReplayMarker.spared.key, context) }
+                }
+            } else if hasTimedOut, state.fireImminentTimeout(of: key, context) {
                 return OperationResult()
             }
         }

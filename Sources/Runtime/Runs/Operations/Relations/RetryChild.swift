@@ -44,7 +44,10 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
         guard run.status.isFinished || !wasClosed && !run.isTimedOut, !run.isClosingChildrenAfterTimeout else {
             throw Refused(.notYet, "workflow '\(workflowID)' is still cleaning up after its cancellation")
         }
-        state.update(key) { $0.withRelations { ($0.parent, $0.isClosedByParent) = (parent, false) } }
+        state.update(key) { run in
+            run.withRelations { ($0.parent, $0.isClosedByParent) = (parent, false) }
+            run.steps.remove(ReplayMarker.spared.key)
+        }
         switch run.status {
         case .running, .parked, .paused, .continued: break
         case .failed where run.planForRetry?.isCompensated != true: try state.retry(key, context)

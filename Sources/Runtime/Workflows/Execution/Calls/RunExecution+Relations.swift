@@ -73,11 +73,20 @@ extension RunExecution {
             attributes: try RunAttributes(checking: attributes))
         var message = OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0)
         message.options = options
+        markIfShielded(child: step)
         let outcome = try await outcome(of: message, step, policy)
         guard let runID = outcome.runID else {
             throw WorkflowError(.undecodableResult, "the record of child '\(id)' has no run ID")
         }
         return (step, id, runID)
+    }
+
+    /// Lets the child continue with this run's cleanup, if the end of the grace period cuts that off.
+    private func markIfShielded(child: StepKey) {
+        guard BranchScope.current.isShielded, followsRelease4, recorded.hasTimeout else { return }
+        let marker = ReplayMarker(.shielded, RecordKey(.step, child))
+        guard recorded.steps[marker.key] == nil, recorded.steps[ChildKey.end(of: child)] == nil else { return }
+        if state.withLock({ $0.markers.insert(marker).inserted }) { record(marker) }
     }
 
     /// Waits for the end of a child, and decodes its output.
@@ -103,6 +112,7 @@ extension RunExecution {
 
     /// Waits for the end of a child.
     package func end(of child: StepKey, id: String) async throws -> WorkflowOutcome {
+        markIfShielded(child: child)
         let step = ChildKey.end(of: child)
         let record = RecordKey(.step, step)
         let look: @Sendable (Run) -> Void = { [self] run in

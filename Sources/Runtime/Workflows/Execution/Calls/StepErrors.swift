@@ -6,9 +6,6 @@ package import FlotillaValues
 // What a step threw, as it is recorded and as the body gets it: the same in each life, the first included.
 
 extension WorkflowFailure {
-    /// Of a step whose task was cancelled.
-    package static let cancelledStep = WorkflowFailure(
-        type: "CancellationError", message: "the task of the step was cancelled")
     /// Of an at-most-once step whose task was cancelled while it ran, so that its outcome is unknown.
     static let interruptedStep = WorkflowFailure(
         type: "CancellationError", message: "the task of the step was cancelled while it ran")
