@@ -1,4 +1,5 @@
 import FlotillaActors
+import FlotillaIO
 import FlotillaRaft
 package import FlotillaRuns
 package import FlotillaValues
@@ -62,6 +63,31 @@ package struct ActOnRun: RunRequest {
     }
 }
 
+/// Checks whether a bulk operation has yet to change a run. Sent only from `FeatureLevel.release4` on.
+package struct CheckSelection: RunRequest {
+    package typealias Reply = Bool
+    package static let name = "bulk-check"
+    package var id: String
+    package var order: BulkOrder
+    /// Keeps such a run from starting for so long, if it is queued.
+    package var delay: Duration?
+
+    package init(id: String, order: BulkOrder, delay: Duration? = nil) {
+        (self.id, self.order, self.delay) = (id, order, delay)
+    }
+
+    package var subject: String? { id }
+    package func perform(on engine: WorkflowEngine) async throws -> Bool {
+        let key = RunKey(defaultNamespace, id)
+        let run = try await engine.recordedRun(key)
+        guard order.verdict(on: run, key) == .due else { return false }
+        if let delay, run.mayStart(before: engine.environment.loop.wallNow.nanoseconds &+ delay.clampedNanoseconds) {
+            _ = try await RequeueRun(id: id, priority: nil, delay: delay).perform(on: engine)
+        }
+        return true
+    }
+}
+
 /// Tells a selected child that a bulk operation is about to cancel it. Sent only from `FeatureLevel.release4` on.
 package struct AnnounceCancellation: RunRequest {
     package typealias Reply = Nothing
@@ -93,7 +119,7 @@ struct CheckCompensation: RunRequest {
 
     struct Reply: Codable, Sendable {
         var hasCompensated: Bool
-        /// Whether the run has completed after the child's failure.
+        /// Whether the run has continued after the child's failure.
         var hasHandled: Bool?
         /// Nil unless the run has ended without success, and has not abandoned the child.
         var parent: RunRelations.Parent?
@@ -101,12 +127,17 @@ struct CheckCompensation: RunRequest {
 
     var subject: String? { id }
     func perform(on engine: WorkflowEngine) async throws -> Reply {
-        let run = try await engine.recordedRun(RunKey(defaultNamespace, id))
+        var (run, link) = (try await engine.recordedRun(RunKey(defaultNamespace, id)), link)
+        if let execution = link?.execution, link?.runID == run.runID, execution < run.execution {
+            run = try await engine.recordedRun(RunKey(defaultNamespace, ExecutionID.text(id, execution: execution)))
+            link?.runID = run.runID
+        }
         let isRelated = link.map { $0.runID == run.runID && run.relations?.children[$0.child]?.policy != .abandon }
-        let hasFailed = run.status.isFinished && run.status != .completed
+        let hasFailed = run.status.isFinished && run.status != .completed && run.status != .continued
+        let needsChild = hasFailed && run.retryPlan?.steps.isEmpty != false
         return Reply(
             hasCompensated: link.map(run.hasCompensated) == true,
-            hasHandled: isRelated == true && run.status == .completed
+            hasHandled: isRelated == true && !needsChild
                 && link.flatMap { run.steps[ChildKey.end(of: $0.child)] } != nil,
             parent: isRelated != false && hasFailed ? run.relations?.parent : nil)
     }
@@ -114,7 +145,7 @@ struct CheckCompensation: RunRequest {
 
 extension WorkflowRouter {
     /// Returns the ancestor that has compensated for a failed run, if one has and is still retained.
-    /// - Parameter ifHandled: gets an ancestor that has completed despite the failure.
+    /// - Parameter ifHandled: gets an ancestor that has continued despite the failure.
     package func compensatedAncestor(of id: String, ifHandled: (String) -> Void) async throws -> String? {
         var request = CheckCompensation(id: id)
         do {

@@ -33,6 +33,7 @@ package struct KnownRequests: Sendable {
         known.add(CountDepartures.self)
         known.add(CheckCompensation.self)
         known.add(AnnounceCancellation.self)
+        known.add(CheckSelection.self)
         known.add(ReportChildEnd.self)
         known.add(CloseChild.self)
         known.add(ForkRunRequest.self)

@@ -53,6 +53,10 @@ struct BulkState: Codable, Sendable {
     var isSerial: Bool?
     /// Whether a cancellation has yet to be announced to the children that it selects.
     var announces: Bool?
+    /// How long a queued child waits for the end of its selected parent. Set from `FeatureLevel.release4` on.
+    var childDelay: Duration?
+    /// How many of the first `ids` are such children. They occur again after their parents.
+    var delayedIDs: Int?
 }
 
 extension [WorkflowInfo] {
@@ -73,6 +77,10 @@ private struct BulkRunner {
         var parent: String?
         /// Set for the retry of any child, from `FeatureLevel.release4` on.
         var checksAncestors: Bool?
+        /// Set for a child that is to be ended. That end would make its parent take a fallback, so the parent comes first.
+        var follows: String?
+        /// Whether it is only delayed for now, unless `follows` names a parent that is not selected.
+        var isEarly: Bool?
     }
 
     private struct Batch: Codable, Sendable {
@@ -90,6 +98,7 @@ private struct BulkRunner {
     private enum Outcome: Sendable {
         case reply(ActOnRun.Reply)
         case refused(BulkOperation.Failure)
+        case delayed
     }
 
     private static let batchMax = 200
@@ -154,6 +163,7 @@ private struct BulkRunner {
         }
         if state.ids != nil {
             state.ids?.removeFirst(batch.targets.count)
+            state.delayedIDs? -= batch.targets.count
             if state.ids == [] { return false }
         } else {
             state.cursor = batch.next
@@ -224,7 +234,9 @@ private struct BulkRunner {
         let size = min(Self.batchMax, state.rate)
         var batch = Batch(targets: [], listedAt: router.core.loop.wallNow.nanoseconds, token: step.fencingToken)
         if let ids = state.ids {
-            batch.targets = ids.prefix(size).map { Target(id: $0) }
+            batch.targets = ids.prefix(size).enumerated().map {
+                Target(id: $1, isEarly: $0 < state.delayedIDs ?? 0 ? true : nil)
+            }
         } else {
             var filter = state.order.filter
             filter.unlessChanged = state.order.change
@@ -241,9 +253,12 @@ private struct BulkRunner {
             if page.isPartial { batch.unavailable = page.unavailable }
             let checksAncestors = isRetry && router.core.featureLevel.agreed >= FeatureLevel.release4
             batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
-                Target(
+                let follows = state.childDelay != nil && $0.parent.map { !InternalID.isInternal($0) } == true
+                return Target(
                     id: $0.workflowID, runID: $0.runID, parent: retriesTimeout(of: $0) ? $0.parent : nil,
-                    checksAncestors: checksAncestors && $0.parent != nil ? true : nil)
+                    checksAncestors: checksAncestors && $0.parent != nil ? true : nil,
+                    follows: follows ? $0.parent : nil,
+                    isEarly: follows && state.takesQueued == true ? true : nil)
             }
             (batch.next, batch.isPartial) = (page.next, page.isPartial)
         }
@@ -265,14 +280,20 @@ private struct BulkRunner {
         let isRepetition = step.attempt > 1 || step.fencingToken != batch.token
         var counts = state.counts
         let breadth = batch.isSerial ?? state.isSerial == true ? 1 : Self.breadth
-        for start in stride(from: 0, to: batch.targets.count, by: breadth) {
-            let targets = batch.targets[start...].prefix(breadth)
+        var left = batch.targets
+        while !left.isEmpty {
+            let ids = Set(left.map(\.id))
+            // IDs that were reused can form a cycle, so the first run never waits.
+            let places = left.indices.filter { $0 == 0 || left[$0].follows.map(ids.contains) != true }.prefix(breadth)
+            let targets = places.map { left[$0] }[...]
+            for place in places.reversed() { left.remove(at: place) }
             for (target, outcome) in zip(targets, try await outcomes(of: targets)) {
                 switch outcome {
                 case .reply(.changed): counts.done += 1
                 // A selection was not listed, so its runs may never have needed the action.
                 case .reply(.alreadyDone) where isRepetition && target.runID != nil && state.pass == 1: counts.done += 1
                 case .reply: if state.pass == 1 { counts.skipped += 1 }
+                case .delayed: break
                 case .refused(let failure):
                     counts.failed += 1
                     if counts.failures.count < Self.failuresMax { counts.failures.append(failure) }
@@ -296,6 +317,23 @@ private struct BulkRunner {
         }
     }
 
+    /// - Returns: whether the run is left for after its parent.
+    private func delay(_ target: Target, _ router: WorkflowRouter) async throws -> Bool {
+        do {
+            if let parent = target.follows,
+                try await !router.perform(CheckSelection(id: parent, order: state.order), on: parent)
+            {
+                return false
+            }
+        } catch let error as WorkflowError {
+            // A parent that cannot be reached may be selected.
+            if error.code == .notFound { return false }
+        }
+        _ = try await router.perform(
+            CheckSelection(id: target.id, order: state.order, delay: state.childDelay), on: target.id)
+        return true
+    }
+
     private func outcome(of target: Target, _ router: WorkflowRouter) async throws -> Outcome {
         guard !isOwn(target.id) else { return .reply(.notSelected) }
         if let parent = target.parent, !InternalID.isInternal(parent) {
@@ -303,7 +341,7 @@ private struct BulkRunner {
             return .refused(BulkOperation.Failure(id: target.id, message: message))
         }
         func warn(of ancestor: String) {
-            context.logger.warning("retrying '\(target.id)', although '\(ancestor)' has completed without it")
+            context.logger.warning("retrying '\(target.id)', although '\(ancestor)' has continued without it")
         }
         do {
             if target.checksAncestors == true,
@@ -312,6 +350,7 @@ private struct BulkRunner {
                 let message = "'\(ancestor)' has compensated for it; fork that run, or retry this one by its ID"
                 return .refused(BulkOperation.Failure(id: target.id, message: message))
             }
+            if target.isEarly == true, try await delay(target, router) { return .delayed }
             let request = ActOnRun(id: target.id, runID: target.runID, order: state.order)
             return .reply(try await router.perform(request, on: target.id))
         } catch let error as WorkflowError {

@@ -68,6 +68,7 @@ struct RunningBulk: RunningFeature, BulkCalls {
         if !principal.isEmpty { attributes["bulk.principal"] = Self.shortened(principal) }
         var state = BulkState(order: order, ids: ids, rate: request.rate, principal: principal)
         if router.core.featureLevel.agreed >= FeatureLevel.release4 {
+            if order.endsRuns { state.childDelay = .seconds(300 + min(3 * total / max(1, request.rate), 86_400)) }
             await arrangeForQueues(&state)
             if order.action == .cancel { state.announces = true }
         }
@@ -97,11 +98,16 @@ struct RunningBulk: RunningFeature, BulkCalls {
         let runs = await concurrently(ids) {
             try? await router.perform(DescribeRun(id: $0, isBrief: true), on: $0).info
         }
-        guard runs.contains(where: { $0?.queue != nil }) else { return }
+        let selected = Set(order.endsRuns ? ids : [])
+        func followsParent(_ run: WorkflowInfo) -> Bool { run.parent.map(selected.contains) == true }
+        let children = runs.compactMap(\.self).filter(followsParent).sorted { $0.startedAt < $1.startedAt }
+        guard runs.contains(where: { $0?.queue != nil }) || !children.isEmpty else { return }
         let unknown = zip(ids, runs).filter { $1 == nil }.map(\.0)
-        let known = runs.compactMap(\.self).inQueueOrder().map(\.workflowID)
+        let known = runs.compactMap(\.self).filter { !followsParent($0) }.inQueueOrder().map(\.workflowID)
+        let delayed = children.filter(\.isQueued).map(\.workflowID)
         // A run that could not be read may be queued.
-        state.ids = order.endsRuns ? unknown + known : known + unknown
+        state.ids = order.endsRuns ? delayed + unknown + known + children.map(\.workflowID) : known + unknown
+        if !delayed.isEmpty { state.delayedIDs = delayed.count }
         state.isSerial = true
     }
 

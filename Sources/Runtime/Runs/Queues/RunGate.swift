@@ -154,6 +154,10 @@ extension Run {
     /// Whether the run is open and has to wait for its delay or for a slot. It then has no owner.
     package var isQueued: Bool { gate?.isHeld == true && !status.isFinished }
 
+    package func mayStart(before time: Int64) -> Bool {
+        isQueued && (gate?.phase != .delayed || gate?.dueAt ?? 0 < time)
+    }
+
     /// Whether the run must stay in the state, and go wherever its queue goes.
     package var isBoundToQueue: Bool {
         gate.map { $0.isMember || $0.hasQueue && !status.isFinished } ?? (queueRecord != nil)

@@ -1,6 +1,6 @@
-import FlotillaValues
 import FlotillaActors
 package import FlotillaIO
+import FlotillaValues
 
 /// Limits the bytes of stored runs that a leader makes active at a time. Timers that are due together could otherwise
 /// load more than the node's memory.

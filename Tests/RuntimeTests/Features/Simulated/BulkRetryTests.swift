@@ -76,4 +76,25 @@ struct BulkRetryTests {
             }
         }
     }
+
+    @Test("a bulk retry refuses a child that an earlier execution of its parent has compensated for")
+    func continued() async throws {
+        let leaf = Workflow<Int, Int>("leaf", version: 1) { _, _ in throw QueueSamples.Refusal() }
+        let order = Workflow<Int, Int>("order", version: 1) { round, context in
+            guard round == 0 else { return 0 }
+            _ = try? await context.compensating { scope in
+                try await context.step("charge") { _ in }
+                scope.undo("refund") { _ in }
+                return try await context.child(leaf, id: "child", input: 0).result()
+            }
+            try await context.continueAsNew(1)
+        }
+        try await withSimulation(seed: 1, nodes: 3, workflows: [order, leaf]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "r", input: 0)
+            await simulation.advance(by: .seconds(5))
+            let request = BulkRequest(.retry, WorkflowFilter(type: "leaf"))
+            #expect(try await node.bulk.wait(for: node.bulk.start(request).id).failures.map(\.id) == ["child"])
+        }
+    }
 }

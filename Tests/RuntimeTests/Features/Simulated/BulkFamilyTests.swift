@@ -1,0 +1,53 @@
+import FlotillaActors
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaFeatures
+@testable import FlotillaFleet
+@testable import FlotillaNode
+@testable import FlotillaRuns
+@testable import FlotillaValues
+@testable import FlotillaWorkflows
+@testable import RuntimeTestSupport
+
+@Suite("Bulk operations on parents and their queued children", .timeLimit(.minutes(5)))
+struct BulkFamilyTests {
+    @Test(
+        "ending both starts no child, and lets no parent take its fallback",
+        arguments: [BulkAction.cancel, .terminate], [false, true])
+    func parentsFirst(action: BulkAction, isByID: Bool) async throws {
+        let effects = Lock<[String]>([])
+        let payment = Workflow<Int, Int>("payment", version: 1) { _, context in
+            try await context.step("pay") { _ in effects.withLock { $0.append("pay") } }
+            try await context.sleep(for: .seconds(3_600))
+            return 0
+        }
+        let order = Workflow<Int, Int>("order", version: 1) { number, context in
+            do {
+                return try await context.child(payment, id: "c\(number)", input: 0, options: StartOptions(queue: "q"))
+                    .result()
+            } catch {
+                if try await context.isCancelled() { throw error }
+                try await context.step("fallback") { _ in effects.withLock { $0.append("fallback") } }
+                return 1
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 3, workflows: [order, payment]) { simulation in
+            let node = try simulation.node(1)
+            try await node.setQueue("q", .init(concurrency: 1))
+            for number in 0..<8 { try await node.start(order, id: "p\(number)", input: number) }
+            await simulation.advance(by: .seconds(2))
+            let ids = (0..<8).flatMap { ["c\($0)", "p\($0)"] }
+            var request = BulkRequest(action, WorkflowFilter())
+            (request.rate, request.ids) = (4, isByID ? ids : nil)
+            #expect(try await node.bulk.wait(for: node.bulk.start(request).id).failures.isEmpty)
+            await simulation.advance(by: .seconds(5))
+            for id in ids {
+                #expect(
+                    try await node.describe(id).info.status == (action == .cancel ? .cancelled : .terminated), "\(id)")
+            }
+        }
+        #expect(effects.withLock { $0 } == ["pay"])
+    }
+}
