@@ -128,9 +128,14 @@ struct CheckCompensation: RunRequest {
     var subject: String? { id }
     func perform(on engine: WorkflowEngine) async throws -> Reply {
         var (run, link) = (try await engine.recordedRun(RunKey(defaultNamespace, id)), link)
+        let parent = run.status.isFinished && run.status != .completed ? run.relations?.parent : nil
         if let execution = link?.execution, link?.runID == run.runID, execution < run.execution {
-            run = try await engine.recordedRun(RunKey(defaultNamespace, ExecutionID.text(id, execution: execution)))
-            link?.runID = run.runID
+            do {
+                run = try await engine.recordedRun(RunKey(defaultNamespace, ExecutionID.text(id, execution: execution)))
+                link?.runID = run.runID
+            } catch let error as WorkflowError where error.code == .notFound {
+                return Reply(hasCompensated: false, parent: parent)
+            }
         }
         let isRelated = link.map { $0.runID == run.runID && run.relations?.children[$0.child]?.policy != .abandon }
         let hasFailed = run.status.isFinished && run.status != .completed && run.status != .continued
@@ -139,7 +144,7 @@ struct CheckCompensation: RunRequest {
             hasCompensated: link.map(run.hasCompensated) == true,
             hasHandled: isRelated == true && !needsChild
                 && link.flatMap { run.steps[ChildKey.end(of: $0.child)] } != nil,
-            parent: isRelated != false && hasFailed ? run.relations?.parent : nil)
+            parent: isRelated != false ? parent : nil)
     }
 }
 

@@ -251,6 +251,8 @@ private struct BulkRunner {
                 return missed.contains(router.directory.name(of: home))
             }
             if page.isPartial { batch.unavailable = page.unavailable }
+            // Another pass follows in each of these cases.
+            let mayMissParents = state.takesQueued == true || state.missed != nil
             let checksAncestors = isRetry && router.core.featureLevel.agreed >= FeatureLevel.release4
             batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
                 let follows = state.childDelay != nil && $0.parent.map { !InternalID.isInternal($0) } == true
@@ -258,7 +260,7 @@ private struct BulkRunner {
                     id: $0.workflowID, runID: $0.runID, parent: retriesTimeout(of: $0) ? $0.parent : nil,
                     checksAncestors: checksAncestors && $0.parent != nil ? true : nil,
                     follows: follows ? $0.parent : nil,
-                    isEarly: follows && state.takesQueued == true ? true : nil)
+                    isEarly: follows && mayMissParents ? true : nil)
             }
             (batch.next, batch.isPartial) = (page.next, page.isPartial)
         }
@@ -283,8 +285,9 @@ private struct BulkRunner {
         var left = batch.targets
         while !left.isEmpty {
             let ids = Set(left.map(\.id))
-            // IDs that were reused can form a cycle, so the first run never waits.
-            let places = left.indices.filter { $0 == 0 || left[$0].follows.map(ids.contains) != true }.prefix(breadth)
+            let ready = left.indices.filter { left[$0].follows.map(ids.contains) != true }
+            // IDs that were reused can form a cycle.
+            let places = ready.isEmpty ? [0] : ready.prefix(breadth)
             let targets = places.map { left[$0] }[...]
             for place in places.reversed() { left.remove(at: place) }
             for (target, outcome) in zip(targets, try await outcomes(of: targets)) {

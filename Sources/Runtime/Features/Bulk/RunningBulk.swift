@@ -68,7 +68,9 @@ struct RunningBulk: RunningFeature, BulkCalls {
         if !principal.isEmpty { attributes["bulk.principal"] = Self.shortened(principal) }
         var state = BulkState(order: order, ids: ids, rate: request.rate, principal: principal)
         if router.core.featureLevel.agreed >= FeatureLevel.release4 {
-            if order.endsRuns { state.childDelay = .seconds(300 + min(3 * total / max(1, request.rate), 86_400)) }
+            if order.endsRuns {
+                state.childDelay = .seconds(300 + min(3 * total / max(1, min(500, request.rate)), 86_400))
+            }
             await arrangeForQueues(&state)
             if order.action == .cancel { state.announces = true }
         }
