@@ -126,7 +126,7 @@ extension HTTPRequest {
     private func moment(_ name: String) throws(Problem) -> Int64? {
         guard let text = text(name) else { return nil }
         guard let time = WallTime(rfc3339: text) else {
-            throw .badRequest("\(name)=\(text) is not a timestamp; use \(JSONObject.momentForms)")
+            throw .badRequest("\(name)=\(text) is not a timestamp; use \(JSONObject.momentForms), from 1678 to 2261")
         }
         return time.nanoseconds
     }
