@@ -166,7 +166,13 @@ package final class LeaderDuties: Sendable {
             confirmations.ring()
             return .asked
         }
-        return machine.queueDuty(now: core.loop.now, wallNow: wallNow, isHeld: isHeld)
+        return machine.queueDuty(
+            now: core.loop.now, wallNow: wallNow, isHeld: isHeld, loadBytes: loadShare(core, isHeld: isHeld))
+    }
+
+    /// A run that is loaded during a hold would stay in memory until its end.
+    private func loadShare(_ core: NodeCore, isHeld: Bool) -> Int {
+        isHeld ? 0 : max(1, loadBytes / max(1, core.hosted.count - 1))
     }
 
     private func evictionDuty(in machine: WorkflowStateMachine, _ core: NodeCore) -> LeaderDuty {
@@ -196,7 +202,7 @@ package final class LeaderDuties: Sendable {
             }.map { WorkflowOperations.loseExecutor($0.node, registration: $0.registration) }
             let duty = retentionDuty(in: machine, of: id, core, at: retentionTime)
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
-            let share = loadBytes / max(1, core.hosted.count - 1)
+            let share = loadShare(core, isHeld: retentionTime == nil)
             let assigning =
                 mayAssign
                 ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow, loadBytes: share) : .nothing

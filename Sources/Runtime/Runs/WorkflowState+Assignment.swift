@@ -177,12 +177,29 @@ extension WorkflowState {
         guard let due else { return }
         for _ in orphans.count + parked.count..<limit {
             guard let first = assignments.firstWake, first.time <= due else { return }
-            if let key = startOrder[first.sequence] {
-                if first.isPunctual(at: due) { changes.punctual.insert(key) }
-                if first.isLate(at: due) { changes.late.append(key) }
-            }
-            assign(first.sequence)
+            fire(first, at: due)
         }
+    }
+
+    /// Assigns up to `limit` orphans, and then those of the chosen runs that are still parked or due.
+    mutating func assign(_ chosen: [UInt64], afterOrphans limit: Int, at time: Int64) {
+        for sequence in unassigned(limit: limit).orphans { reassignOrphan(sequence, at: time) }
+        for sequence in chosen {
+            guard let key = startOrder[sequence], let run = runs.outline(key) else { continue }
+            if run.status == .parked {
+                if isServed(AssignmentIndex.Need(run, key)) { assign(sequence) }
+            } else if run.isDormant, run.wakeAt <= time {
+                fire(AssignmentIndex.Wake(time: run.wakeAt, sequence: sequence), at: time)
+            }
+        }
+    }
+
+    private mutating func fire(_ wake: AssignmentIndex.Wake, at time: Int64) {
+        if let key = startOrder[wake.sequence] {
+            if wake.isPunctual(at: time) { changes.punctual.insert(key) }
+            if wake.isLate(at: time) { changes.late.append(key) }
+        }
+        assign(wake.sequence)
     }
 }
 

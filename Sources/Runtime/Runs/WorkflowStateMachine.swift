@@ -81,7 +81,9 @@ public final class WorkflowStateMachine: StateMachine {
     /// The same for `StoreRuns`.
     package var evictionProposedAt: MonotonicTime?
     package var eviction = Eviction()
-    package var loadBudget = LoadBudget()
+    /// Each has its own, so that a backlog of sleeps stops no queue.
+    package var wakeBudget = LoadBudget()
+    package var gateBudget = LoadBudget()
     /// Kept only while this replica leads.
     package var lateRuns = LateRuns()
 

@@ -7,10 +7,13 @@ extension WorkflowOperation {
         package var limit: UInt32
         /// Tells the group that a hold of the fleet has begun or ended. From `FeatureLevel.release4` on.
         package var isHeld: Bool?
+        /// The choice of the leader's `LoadBudget`, by sequence number. From `FeatureLevel.release4` on.
+        package var chosen: [UInt64]?
     }
 
-    package static func advanceQueues(limit: UInt32, isHeld: Bool? = nil) -> WorkflowOperation {
-        .advanceQueues(AdvanceQueues(limit: limit, isHeld: isHeld))
+    package static func advanceQueues(limit: UInt32, isHeld: Bool? = nil, chosen: [UInt64]? = nil) -> WorkflowOperation
+    {
+        .advanceQueues(AdvanceQueues(limit: limit, isHeld: isHeld, chosen: chosen))
     }
 }
 
@@ -21,6 +24,8 @@ extension WorkflowOperation.AdvanceQueues: ReplicatedOperation {
     func write(to writer: inout ProtobufWriter) {
         writer.varint(1, UInt64(limit))
         if let isHeld { writer.varintAlways(2, isHeld ? 1 : 0) }
+        writer.bool(3, chosen != nil)
+        writer.packed(4, chosen ?? [])
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -29,19 +34,24 @@ extension WorkflowOperation.AdvanceQueues: ReplicatedOperation {
             switch field {
             case 1: limit = try reader.uint32()
             case 2: isHeld = try reader.bool()
+            case 3: if try reader.bool() { chosen = chosen ?? [] }
+            case 4:
+                var runs = chosen ?? []
+                try reader.packed(into: &runs)
+                chosen = runs
             default: throw reader.unknownField(in: "advanceQueues")
             }
         }
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
-        for sequence in state.storedFronts(limit: Int(limit), at: context.time) {
+        for sequence in chosen ?? state.storedFronts(limit: Int(limit), at: context.time) {
             if let key = state.startOrder[sequence] { state.makeResident(key) }
         }
         if let isHeld { state.setHeld(isHeld, at: context.time) }
         let due = state.queues.lines.compactMap { state.dueTime(of: $1) ?? .max <= context.time ? $0 : nil }
         state.queues.touched += due
-        state.advanceQueues(limit: Int(limit), firingUntil: context.time, context)
+        state.advanceQueues(limit: Int(limit), firingUntil: context.time, only: chosen, context)
         return OperationResult()
     }
 }

@@ -33,6 +33,26 @@ package struct QueueIndex: Sendable {
         return (delays + ends).map(\.key.sequence)
     }
 
+    /// The delays and timeouts that are due, in the order of the group's time.
+    func timers(from start: AssignmentIndex.Wake, dueBy time: Int64, _ clock: TimeoutClock, limit: Int)
+        -> [AssignmentIndex.Wake]
+    {
+        func due(in timers: OrderedMap<Timer, Void>, lag: Int64) -> [AssignmentIndex.Wake] {
+            let first = Timer(time: start.time == .min ? .min : start.time &- lag, sequence: start.sequence)
+            guard case let last = Timer.until(time &- lag).upperBound, first <= last else { return [] }
+            return timers.elements(in: first...last, limit: limit).map {
+                AssignmentIndex.Wake(time: $0.key.time &+ lag, sequence: $0.key.sequence)
+            }
+        }
+        let ends = clock.isHeld ? [] : due(in: timeouts, lag: clock.lag)
+        return Array((due(in: timers, lag: 0) + ends).sorted().prefix(limit))
+    }
+
+    func isDue(_ run: Run, by time: Int64, _ clock: TimeoutClock) -> Bool {
+        guard let due = run.gateTimer else { return false }
+        return due == 0 || !clock.isHeld && due <= time &- (run.isQueued ? 0 : clock.lag)
+    }
+
     private mutating func change(_ run: Run, _ key: RunKey, by step: Int) {
         let name = run.gate?.queue ?? ByteText(String(key.workflowID.text.dropFirst(InternalID.queuePrefix.count)))
         if touched.last != name { touched.append(name) }

@@ -34,13 +34,19 @@ extension WorkflowState {
         }
     }
 
+    /// Whether a queue can advance without a read from disk.
+    package func hasReadyQueue(at time: Int64) -> Bool {
+        queues.lines.values.contains { dueTime(of: $0) ?? .max <= time && ($0.unsettled.count > 0 || !awaitsFront($0)) }
+    }
+
+    private func awaitsFront(_ line: QueueLine) -> Bool {
+        line.next(perKey: record(of: line)?.limits.perKey).map { mustLoad(toAdmit: $0, in: line) } == true
+    }
+
     /// The stored runs at the fronts of the queues that wait for them.
     func storedFronts(limit: Int, at time: Int64) -> [UInt64] {
         guard !runs.stored.isEmpty else { return [] }
-        let waiting = queues.lines.filter { _, line in
-            dueTime(of: line) ?? .max <= time
-                && line.next(perKey: record(of: line)?.limits.perKey).map { mustLoad(toAdmit: $0, in: line) } == true
-        }
+        let waiting = queues.lines.filter { dueTime(of: $1) ?? .max <= time && awaitsFront($1) }
         return waiting.sorted { $0.key < $1.key }.prefix(limit).flatMap { _, line in
             var (found, room) = ([UInt64](), Self.frontMax.bytes / waiting.count)
             for sequence in front(of: line, count: limit / waiting.count) where found.count < 2 || room > 0 {

@@ -18,11 +18,20 @@ extension WorkflowState {
     }
 
     /// Fires the timers that are due, and then advances the touched queues.
-    mutating func advanceQueues(limit: Int, firingUntil due: Int64, _ context: ApplyContext) {
+    mutating func advanceQueues(
+        limit: Int, firingUntil due: Int64, only chosen: [UInt64]? = nil, _ context: ApplyContext
+    ) {
         // What happens here is not the deed of the command's principal, nor of a run's owner.
         var context = context
         (context.principal, context.ownerEpoch) = ("", 0)
-        for _ in 0..<limit {
+        for sequence in chosen ?? [] {
+            // The end of a delay makes the run due again, for its start.
+            for _ in 0..<2 {
+                let isDue = startOrder[sequence].flatMap(runs.outline).map { queues.isDue($0, by: due, timeoutClock) }
+                if isDue == true { fireGateTimer(of: sequence, context) }
+            }
+        }
+        for _ in 0..<(chosen == nil ? limit : 0) {
             guard let timer = queues.firstTimer(by: timeoutClock), timer.time <= due else { break }
             fireGateTimer(of: timer.sequence, context)
         }

@@ -17,10 +17,13 @@ extension WorkflowState {
         case .registerExecutor(let node): sequences = parked(limit: inline, alsoOf: node.capabilities.map(\.name))
         case .loseExecutor: sequences = parked(limit: inline)
         case .assignRuns(let order):
-            let wakes = order.wakes && !mutated(.missesPrefetch)
-            sequences = nextAssignments(limit: Int(order.limit), wakingUntil: wakes ? context.time : nil)
+            guard !mutated(.missesPrefetch) else { return [] }
+            sequences = order.chosen ?? unassigned(limit: Int(order.limit)).parked
+            guard order.chosen == nil, order.wakes else { break }
+            sequences += wakes(from: .earliest, dueBy: context.time, limit: Int(order.limit)).map(\.sequence)
         case .advanceQueues(let order):
-            sequences = storedFronts(limit: Int(order.limit), at: context.time)
+            sequences = order.chosen ?? storedFronts(limit: Int(order.limit), at: context.time)
+            guard order.chosen == nil else { break }
             sequences += queues.timers(dueBy: context.time, timeoutClock, limit: Int(order.limit))
         case .replayRunsAhead(let order): sequences = order.candidates(in: self).map(\.key)
         case .death(let report): sequences = report.suspects.map(\.sequence)
@@ -29,21 +32,15 @@ extension WorkflowState {
         return sequences.compactMap { runs.stored[sequence: $0] }
     }
 
-    /// The runs that `assignWaiting` would assign, in its order.
-    func nextAssignments(limit: Int, wakingUntil time: Int64?) -> [UInt64] {
-        let (orphans, parked) = unassigned(limit: limit)
-        return orphans + parked + (time.map { due(limit: limit - orphans.count - parked.count, by: $0) } ?? [])
-    }
-
     private func parked(limit: Int, alsoOf names: [String] = []) -> [UInt64] {
         assignments.parked.filter { isServed($0.key) || names.contains($0.key.type.name) }
             .flatMap { $0.value.elements(after: 0, limit: limit).map(\.key) }.sorted()
     }
 
-    private func due(limit: Int, by time: Int64) -> [UInt64] {
-        assignments.dormant.values.flatMap {
-            $0.elements(in: AssignmentIndex.Wake.until(time), limit: limit).map(\.key)
-        }
-        .sorted().prefix(limit).map(\.sequence)
+    func wakes(from start: AssignmentIndex.Wake, dueBy time: Int64, limit: Int) -> [AssignmentIndex.Wake] {
+        let end = AssignmentIndex.Wake.until(time).upperBound
+        guard start <= end else { return [] }
+        let wakes = assignments.dormant.values.flatMap { $0.elements(in: start...end, limit: limit).map(\.key) }
+        return Array(wakes.sorted().prefix(limit))
     }
 }

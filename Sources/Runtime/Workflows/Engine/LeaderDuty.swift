@@ -33,21 +33,29 @@ extension WorkflowStateMachine {
         }
         if let last = assignmentProposedAt, last.duration(to: now) < LeaderDuty.retryInterval { return .asked }
         let time = wallNow.nanoseconds
-        let limit = loadBudget.take(
-            Self.assignmentPortion, wakingUntil: wakes ? time : nil, in: state, bytesMax: loadBytes, at: now)
-        guard limit > 0 else { return .later(time) }
+        wakeBudget.refresh(in: state, bytesMax: loadBytes, at: now)
+        let chosen = wakeBudget.assignments(limit: Self.assignmentPortion, wakingUntil: wakes ? time : nil, in: state)
+        guard chosen != [] || !orphans.isEmpty else { return .later(time) }
         assignmentProposedAt = now
-        return .ask(WorkflowOperation.assignRuns(limit: UInt32(limit), wakes: wakes).encoded)
+        return .ask(
+            WorkflowOperation.assignRuns(limit: UInt32(Self.assignmentPortion), wakes: wakes, chosen: chosen).encoded)
     }
 
     /// Ends delays, times runs out and admits queued runs that no other command has admitted. Loop only.
-    package func queueDuty(now: MonotonicTime, wallNow: WallTime, isHeld: Bool) -> LeaderDuty {
+    package func queueDuty(now: MonotonicTime, wallNow: WallTime, isHeld: Bool, loadBytes: Int = .max) -> LeaderDuty {
         let change = isHeld == state.timeoutClock.isHeld ? nil : isHeld
         guard let due = change == nil ? state.queuesDueAt : 0 else { return .nothing }
         guard due <= wallNow.nanoseconds else { return .later(due) }
         if let last = queuesProposedAt, last.duration(to: now) < LeaderDuty.retryInterval { return .asked }
+        let time = wallNow.nanoseconds
+        gateBudget.refresh(in: state, bytesMax: loadBytes, at: now)
+        // During a hold, only the timers that are due at 0 fire.
+        let chosen = gateBudget.gates(limit: Self.assignmentPortion, dueBy: isHeld ? 0 : time, in: state)
+        guard chosen != [] || change != nil || state.hasReadyQueue(at: time) else { return .later(time) }
         queuesProposedAt = now
-        return .ask(WorkflowOperation.advanceQueues(limit: UInt32(Self.assignmentPortion), isHeld: change).encoded)
+        return .ask(
+            WorkflowOperation.advanceQueues(limit: UInt32(Self.assignmentPortion), isHeld: change, chosen: chosen)
+                .encoded)
     }
 
     /// Moves idle runs to disk while they exceed the cache, one portion at a time. Loop only.

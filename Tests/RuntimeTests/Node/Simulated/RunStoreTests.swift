@@ -99,11 +99,14 @@ import Testing
         }
     }
 
-    @Test("timers that are due together load only as many large runs as the memory limit allows")
-    func pacedTimers() async throws {
+    @Test(
+        "deadlines that pass together load only as many large runs as the memory limit allows, and delay no small run",
+        arguments: ["sleep", "delay", "hold"])
+    func pacedTimers(kind: String) async throws {
         let active = Lock((now: 0, most: 0))
         let large = Workflow("large", version: 1) { (input: String, context: WorkflowContext) async throws -> Int in
-            try await context.sleep(for: .seconds(600))
+            if kind != "delay" { try await context.sleep(for: .seconds(600)) }
+            guard !input.isEmpty else { return 0 }
             try await context.step("enter") { _ in active.withLock { $0 = ($0.now + 1, max($0.most, $0.now + 1)) } }
             try await context.sleep(for: .seconds(2))
             try await context.step("leave") { _ in active.withLock { $0.now -= 1 } }
@@ -111,15 +114,26 @@ import Testing
         }
         @Sendable func configure(_ configuration: inout NodeConfiguration) {
             Self.configure(&configuration)
-            configuration.admission.memoryBytes = 32 * 35_000
+            configuration.admission.memoryBytes = 32 * 25_000
         }
         try await withSimulation(seed: 1, workflows: [large], configure: configure) { simulation in
-            for id in 0..<12 {
-                try await simulation.submit(large, id: "r\(id)", input: String(repeating: "x", count: 10_000))
+            let (node, options) = (try simulation.node(1), StartOptions(delay: kind == "delay" ? .seconds(600) : nil))
+            for id in 0...12 {
+                let input = String(repeating: "x", count: id < 12 ? 10_000 : 0)
+                try await node.start(large, id: "r\(id)", input: input, options: options)
             }
-            try await until(12, areStoredIn: simulation)
+            try await until(13, areStoredIn: simulation)
+            if kind == "hold" { try await node.holdFleet() }
             await simulation.skip(.seconds(600))
+            if kind == "hold" {
+                await simulation.advance(by: .seconds(20))
+                try await until(12, areStoredIn: simulation)
+                try await node.resumeFleet()
+            }
+            #expect(try await simulation.result(of: "r12", as: Int.self) == 0)
             for id in 0..<12 { #expect(try await simulation.result(of: "r\(id)", as: Int.self) == 10_000) }
+            let (small, waiting) = try await (node.describe("r12").info, node.describe("r3").info)
+            #expect(small.finishedAt ?? .max < waiting.finishedAt ?? .min)
         }
         #expect(active.withLock { $0.most } == 3)
     }
