@@ -83,9 +83,13 @@ extension WorkflowOperation.RecordLastProgress: ReplicatedOperation {
 extension WorkflowState {
     /// Returns the progress of a step's open attempt, unless an execution may have read it and would miss a change.
     package func replaceableProgress(of step: StepKey, in key: RunKey) -> StepProgress? {
-        guard let run = runs[key], !run.status.isFinished, run.pausedOwner.map(isLive) != true, run.lease == nil,
+        guard let run = runs[key], !run.status.isFinished, run.lease == nil,
             !mayBeExecuting(run, key)
         else { return nil }
+        if let owner = run.pausedOwner, isLive(owner) {
+            // A hold may have stopped the execution just before the pause, and then nothing ends the grace period.
+            guard let first = executors[owner.node]?.firstHeldTenure, run.tenure >= first else { return nil }
+        }
         return run.openProgress(of: step)
     }
 }
