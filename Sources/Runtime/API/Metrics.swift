@@ -54,7 +54,7 @@ package enum Metrics {
         addMachine(figures, to: &page)
         for counter in counters {
             if counter.isGauge {
-                page.gauge("flotilla_\(counter.name)", counter.help, counter.value)
+                page.gauge(counter.name, counter.help, counter.value)
             } else {
                 page.counter("flotilla_\(counter.name)_total", counter.help, counter.value)
             }

@@ -122,10 +122,16 @@ package struct NodeCounter: Hashable, Sendable {
     package var name: String
     package var help: String
     package var value: UInt64
-    package var isGauge: Bool
+    package private(set) var isGauge = false
 
-    package init(name: String, help: String, value: UInt64, isGauge: Bool = false) {
-        self.isGauge = isGauge
+    /// - Parameter name: the metric's whole name.
+    package static func gauge(_ name: String, _ help: String, _ value: UInt64) -> NodeCounter {
+        var gauge = NodeCounter(name: name, help: help, value: value)
+        gauge.isGauge = true
+        return gauge
+    }
+
+    package init(name: String, help: String, value: UInt64) {
         self.name = name
         self.help = help
         self.value = value

@@ -29,13 +29,11 @@ extension NodeServices {
             cached += state.cachedBytes
         }
         return [
-            ("stored_runs", "Idle runs that this node has on disk only.", UInt64(runs)),
-            (
-                "stored_run_bytes",
-                "Size of the runs on disk before compression, without checkpoints and archived large values.",
-                bytes
-            ),
-            ("run_cache_bytes", "Estimated size of the idle runs in memory.", UInt64(clamping: cached)),
-        ].map { NodeCounter(name: $0, help: $1, value: $2, isGauge: true) }
+            .gauge("flotilla_stored_runs", "Idle runs that this node has on disk only.", UInt64(runs)),
+            .gauge(
+                "flotilla_stored_run_bytes",
+                "Size of the runs on disk before compression, without checkpoints and archived large values.", bytes),
+            .gauge("flotilla_run_cache_bytes", "Estimated size of the idle runs in memory.", UInt64(clamping: cached)),
+        ]
     }
 }
