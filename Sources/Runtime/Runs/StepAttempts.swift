@@ -116,7 +116,7 @@ extension Run {
 }
 
 extension WorkflowFailure {
-    /// Of a step whose task was cancelled.
+    /// The failure of a step whose task was cancelled.
     package static let cancelledStep = WorkflowFailure(
         type: "CancellationError", message: "the task of the step was cancelled")
 }

@@ -152,7 +152,7 @@ package struct OutboxMessageFields {
 extension OutboxMessage {
     package var followsParentsEnd: Bool { if case .closeChild = content { step == nil } else { false } }
 
-    /// What to tell an operator while the retry of a child is undelivered.
+    /// The warning for an operator while the retry of a child is undelivered.
     package var retryWarning: String? {
         guard content == .retryChild else { return nil }
         return "the retry waits for child '\(workflowID)'; if its cleanup is stuck, resume or terminate that child"

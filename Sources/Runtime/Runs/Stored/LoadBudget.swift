@@ -16,14 +16,14 @@ package struct LoadBudget: Sendable {
 
     /// Smaller runs are limited well enough by their number.
     private static let rowBytesMin = 4 << 10
-    /// A run counts no longer, so that slow steps do not stop the timers of other runs.
+    /// The longest time that a run counts, so that slow steps do not stop the timers of other runs.
     private static let countedFor = Duration.seconds(15)
 
     private var loads: ArraySlice<Load> = []
     private var bytes = 0
     private var bytesMax = 0
     private var now = MonotonicTime(nanoseconds: 0)
-    /// Where the search for small runs continues, behind the large ones that wait.
+    /// The position of the search for small runs, after the large ones that wait.
     private var hand = Wake.earliest
 
     /// Frees the share of the runs that are idle again. Call it before each choice.
