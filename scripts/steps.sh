@@ -81,7 +81,7 @@ run_steps() { # LANES NAME...
 
 # Shows the end of each failed step's log, and exits.
 finish() {
-    local passed=0 failed=0 names='' log
+    local passed=0 failed=0 names='' name log
     for log in "$logs"/*.log; do
         if [[ -e ${log%.log}.passed ]]; then
             passed=$((passed + 1))
@@ -93,6 +93,10 @@ finish() {
         fi
     done
     [[ -z $names ]] || printf '\nFailed steps:%s\n' "$names"
+    # The end of a log need not name the test. These are the lines of JUnit, pytest, unittest, Go and Swift Testing that do.
+    for name in $names; do
+        grep -aE --max-count=5 ' \[X\] |^(FAILED|FAIL:|ERROR:) |--- FAIL|✘.* recorded an issue' "$logs/$name.log" | cut -c1-400 || true
+    done
     printf '\nThe logs are in %s.\n%d passed, %d failed\n' "$logs" $passed $failed
     exit $((failed > 0))
 }
