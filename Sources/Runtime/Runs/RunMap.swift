@@ -105,7 +105,7 @@ package struct RunMap: Sendable {
         stored.visit { body($0.key, $0.outline) }
     }
 
-    func visitResident(_ body: (Run) -> Void) { runs.visit { body($1.value) } }
+    func visitResident(_ body: (Boxed<Run>) -> Void) { runs.visit { body($1) } }
 
     /// The resident runs by descending sequence number, without copying them. Not for a loop.
     func newestFirst() -> [(key: RunKey, value: Boxed<Run>)] {

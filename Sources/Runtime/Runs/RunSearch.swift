@@ -14,6 +14,8 @@ package struct RunSearch: Sendable {
     private static let prefixShareMax = 8
     /// Each term of a union costs a lookup per portion.
     private static let termsMax = 32
+    /// A pass over all resident runs needs no lookups, but cannot stop when the page is full.
+    private static let pass = (runsMax: 65_536, gain: 4)
 
     private let filter: WorkflowFilter
     /// A part of the filter, prepared once.
@@ -45,6 +47,13 @@ package struct RunSearch: Sendable {
         if let prefix = filter.idPrefix, state.index.estimatedCount(ofPrefix: prefix) * Self.prefixShareMax < fewest {
             candidates = .listed(
                 OrderedMap(sorted: state.index.sequences(withPrefix: prefix).map { (key: $0, value: ()) }))
+        } else if state.residentOrder.count <= min(Self.pass.runsMax, fewest * Self.pass.gain),
+            !conditions.isEmpty || filter.parent != nil || filter.queueKey != nil || filter.startedFrom != nil
+                || filter.startedBefore != nil || !filter.includes(finishedAt: nil)
+        {
+            var found: [UInt64] = []
+            state.runs.visitResident { if mayMatch($0) { found.append($0.value.sequence) } }
+            candidates = .listed(OrderedMap(sorted: found.sorted().map { (key: $0, value: ()) }))
         }
     }
 
@@ -116,12 +125,16 @@ package struct RunSearch: Sendable {
     private func status(
         ofMatch key: RunKey, in state: WorkflowState, _ unserved: Set<AssignmentIndex.Need>
     ) -> WorkflowStatus? {
-        // Single fields rule out most runs without a copy of them.
-        guard let run = state.runs.resident(key), run.value.startedAt >= filter.startedFrom ?? .min,
-            run.value.startedAt <= filter.startedBefore ?? .max, filter.parent == nil || run.value.relations != nil,
-            conditions.allSatisfy({ $0.mayHold(for: run.value.attributes) })
-        else { return nil }
+        guard let run = state.runs.resident(key), mayMatch(run) else { return nil }
         return filter.status(ofMatch: run.value, key, unserved)
+    }
+
+    /// Single fields rule out most runs without a copy of them.
+    private func mayMatch(_ run: Boxed<Run>) -> Bool {
+        run.value.startedAt >= filter.startedFrom ?? .min && run.value.startedAt <= filter.startedBefore ?? .max
+            && filter.includes(finishedAt: run.value.finishedAt)
+            && (filter.parent == nil || run.value.relations != nil) && (filter.queueKey == nil || run.value.gate != nil)
+            && conditions.allSatisfy { $0.mayHold(for: run.value.attributes) }
     }
 
     private func sequences(in state: WorkflowState, _ order: ListOrder, after position: UInt64, limit: Int) -> [UInt64]

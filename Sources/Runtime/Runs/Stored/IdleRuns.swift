@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaValues
 
 /// The runs in memory that no node executes, with their estimated sizes. The leader chooses among them what to store.
@@ -42,7 +43,7 @@ extension WorkflowState {
     package var estimatedMemoryBytes: Int {
         var bytes = runs.storedCount * 200 + rememberedIDs.count * 64
         runs.visitResident { run in
-            bytes += run.isIdle ? run.estimatedBytes : 20 << 10 + 6 * run.estimatedBytes
+            bytes += run.value.isIdle ? run.value.estimatedBytes : 20 << 10 + 6 * run.value.estimatedBytes
         }
         return bytes
     }

@@ -65,37 +65,50 @@ extension Run {
             }
         }
     }
+}
 
-    /// Finds the value of an attribute in what `writeOutline` has written, without an allocation.
-    @inline(__always)
-    static func attribute(_ name: [UInt8], inOutline bytes: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-        var position = 0
-        @inline(__always)
-        func varint() -> Int {
-            var (value, shift) = (0, 0)
-            repeat {
-                value |= Int(bytes[position] & 0x7F) &<< shift
-                (position, shift) = (position + 1, shift + 7)
-            } while bytes[position - 1] >= 0x80
-            return value
-        }
-        @inline(__always)
-        func text(before end: Int) -> UnsafeRawBufferPointer {
-            guard position < end else { return UnsafeRawBufferPointer(start: nil, count: 0) }
-            position += 1
-            let count = varint()
-            position += count
-            return UnsafeRawBufferPointer(rebasing: bytes[position - count..<position])
-        }
+/// Finds the attributes in the bytes of `Run.writeOutline`, without an allocation.
+struct OutlineScanner {
+    private let bytes: UnsafeRawBufferPointer
+    private var position: Int
+
+    /// Calls `body` with the offset of each attribute of one outline.
+    static func visitAttributes(within outline: Range<Int>, in bytes: UnsafeRawBufferPointer, _ body: (Int) -> Void) {
+        var scanner = Self(bytes: bytes, position: outline.lowerBound)
         // Two numbers come before the attributes.
-        while position < bytes.count, case let field = varint() >> 3, field <= 3 {
-            let length = varint()
-            guard field == 3 else { continue }
-            let end = position + length
-            let own = text(before: end)
-            if own.count == name.count, name.indices.allSatisfy({ own[$0] == name[$0] }) { return text(before: end) }
-            position = end
+        while scanner.position < outline.upperBound, case let field = scanner.varint() >> 3, field <= 3 {
+            if field == 3 { body(scanner.position) }
+            let length = scanner.varint()
+            if field == 3 { scanner.position += length }
         }
-        return nil
+    }
+
+    @inline(__always)
+    static func attribute(
+        at offset: Int, in bytes: UnsafeRawBufferPointer
+    ) -> (name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+        var scanner = Self(bytes: bytes, position: offset)
+        let length = scanner.varint()
+        let end = scanner.position + length
+        return (scanner.text(before: end), scanner.text(before: end))
+    }
+
+    @inline(__always)
+    private mutating func varint() -> Int {
+        var (value, shift) = (0, 0)
+        repeat {
+            value |= Int(bytes[position] & 0x7F) &<< shift
+            (position, shift) = (position + 1, shift + 7)
+        } while bytes[position - 1] >= 0x80
+        return value
+    }
+
+    @inline(__always)
+    private mutating func text(before end: Int) -> UnsafeRawBufferPointer {
+        guard position < end else { return UnsafeRawBufferPointer(start: nil, count: 0) }
+        position += 1
+        let count = varint()
+        position += count
+        return UnsafeRawBufferPointer(rebasing: bytes[position - count..<position])
     }
 }

@@ -19,6 +19,20 @@ struct SegmentSlots: Equatable, Sendable, Sequence, IteratorProtocol {
     /// The number of members below a slot.
     func position(of slot: Int) -> Int { count - subtracting(.below(slot)).count }
 
+    /// The members with the given positions.
+    func members(at positions: SegmentSlots) -> SegmentSlots {
+        guard !positions.isEmpty, self != .below(count) else { return positions }
+        var found = SegmentSlots()
+        for (position, slot) in enumerated() where !positions.intersection(.only(position)).isEmpty {
+            found.insert(slot)
+        }
+        return found
+    }
+
+    func intersection(_ other: SegmentSlots) -> SegmentSlots {
+        SegmentSlots(low: low & other.low, high: high & other.high)
+    }
+
     func subtracting(_ other: SegmentSlots) -> SegmentSlots {
         SegmentSlots(low: low & ~other.low, high: high & ~other.high)
     }

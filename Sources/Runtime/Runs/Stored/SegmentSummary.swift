@@ -28,6 +28,22 @@ final class SegmentSummary: Sendable {
         var rowBytes: UInt32
     }
 
+    /// The least and the greatest values among the heads, so that a search can skip the segment.
+    struct Bounds {
+        var sequence = (min: UInt64.max, max: UInt64.min)
+        var startedAt = (min: Int64.max, max: Int64.min)
+        var time = (min: Int64.max, max: Int64.min)
+
+        fileprivate init(of entries: UnsafeRawBufferPointer, _ ends: [UInt32]) {
+            for start in ([0] + ends).dropLast() {
+                let head = Head(in: entries, at: Int(start))
+                sequence = (min(sequence.min, head.sequence), max(sequence.max, head.sequence))
+                startedAt = (min(startedAt.min, head.startedAt), max(startedAt.max, head.startedAt))
+                time = (min(time.min, head.time), max(time.max, head.time))
+            }
+        }
+    }
+
     struct Member {
         var slot: Int
         var key: RunKey
@@ -40,9 +56,9 @@ final class SegmentSummary: Sendable {
     let slots: SegmentSlots
     let kinds: [Kind]
     /// The sorted `RunIndex.Term.short` of all entries' attributes, so that a search can skip the segment.
-    let terms: [UInt32]
-    /// The range of the start times, for the same purpose.
-    let starts: (earliest: Int64, latest: Int64)
+    private let terms: [UInt32]
+    let bounds: Bounds
+    private let sorted: SortedValues
     private let ends: [UInt32]
     private let entries: [UInt8]
 
@@ -75,14 +91,25 @@ final class SegmentSummary: Sendable {
         (self.slots, self.kinds, self.terms, self.ends) = (slots, kinds, terms.sorted(), ends)
         // A copy has no spare capacity.
         self.entries = entries.withUnsafeBytes { Array($0) }
-        starts = Self.starts(in: entries, ends)
+        (bounds, sorted) = entries.withUnsafeBytes { (Bounds(of: $0, ends), SortedValues(of: $0, ends)) }
     }
 
-    private static func starts(in entries: [UInt8], _ ends: [UInt32]) -> (Int64, Int64) {
-        let times = entries.withUnsafeBytes { bytes in
-            ([0] + ends).dropLast().map { Head(in: bytes, at: Int($0)).startedAt }
+    // MARK: Searches
+
+    func mayHave(_ term: UInt32) -> Bool {
+        let place = terms.partitionPoint { $0 < term }
+        return place < terms.count && terms[place] == term
+    }
+
+    func slots(withPrefix prefix: [UInt8]) -> SegmentSlots {
+        prefix.withUnsafeBytes { prefix in
+            slots.members(at: entries.withUnsafeBytes { sorted.positions(withPrefix: prefix, in: $0, ends) })
         }
-        return (times.min() ?? .min, times.max() ?? .max)
+    }
+
+    /// - Parameter conditions: see `SortedValues.positions(meeting:in:_:)`.
+    func slots(meeting conditions: [AttributeCondition]) -> SegmentSlots {
+        slots.members(at: entries.withUnsafeBytes { sorted.positions(meeting: conditions, in: $0, ends) })
     }
 
     // MARK: Entries
@@ -92,23 +119,6 @@ final class SegmentSummary: Sendable {
     func head(at position: Int) -> Head {
         let start = start(of: position)
         return entries.withUnsafeBytes { Head(in: $0, at: start) }
-    }
-
-    /// The slots whose entries pass a test, which gets the head, the workflow ID and the bytes of the outline.
-    @inline(__always)
-    func matches(of test: (Head, UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool) -> SegmentSlots {
-        entries.withUnsafeBytes { bytes in
-            var (found, start) = (SegmentSlots(), 0)
-            for (slot, end) in zip(slots, ends) {
-                let head = Head(in: bytes, at: start)
-                let id = start + Head.byteCount..<start + Head.byteCount + Int(head.idBytes)
-                start = Int(end)
-                if test(head, .init(rebasing: bytes[id]), .init(rebasing: bytes[id.upperBound..<start])) {
-                    found.insert(slot)
-                }
-            }
-            return found
-        }
     }
 
     func withID<Result>(at position: Int, _ body: (UnsafeRawBufferPointer) -> Result) -> Result {
@@ -164,6 +174,9 @@ final class SegmentSummary: Sendable {
         writer.packed(4, terms.map(UInt64.init))
         writer.packed(5, ends.map(UInt64.init))
         writer.bytes(6, entries)
+        writer.bytes(7, sorted.ids)
+        writer.packed(8, sorted.texts.map(UInt64.init))
+        writer.packed(9, sorted.numbers.map(UInt64.init))
         return writer.bytes
     }
 
@@ -171,6 +184,7 @@ final class SegmentSummary: Sendable {
     init(decoding bytes: [UInt8]) throws(WireError) {
         var (slots, kinds, entries) = (SegmentSlots(), [Kind](), [UInt8]())
         var (terms, ends, reader) = ([UInt64](), [UInt64](), ProtobufReader(bytes))
+        var (ids, texts, numbers) = ([UInt8](), [UInt64](), [UInt64]())
         while let field = try reader.next() {
             switch field {
             case 1: slots.low = try reader.fixed64()
@@ -181,6 +195,9 @@ final class SegmentSummary: Sendable {
             case 4: try reader.packed(into: &terms)
             case 5: try reader.packed(into: &ends)
             case 6: entries = try reader.bytes()
+            case 7: ids = try reader.bytes()
+            case 8: try reader.packed(into: &texts)
+            case 9: try reader.packed(into: &numbers)
             default: throw reader.unknownField(in: "the summary of a segment")
             }
         }
@@ -188,8 +205,14 @@ final class SegmentSummary: Sendable {
             throw WireError(.invalidValue, "the summary of a segment is incomplete")
         }
         (self.slots, self.kinds, self.entries) = (slots, kinds, entries)
-        (self.terms, self.ends) = (terms.map { UInt32(clamping: $0) }, ends.map { UInt32(clamping: $0) })
-        starts = Self.starts(in: entries, self.ends)
+        func narrow(_ numbers: [UInt64]) -> [UInt32] { numbers.map { UInt32(clamping: $0) } }
+        let offsets = narrow(ends)
+        (self.terms, self.ends) = (narrow(terms), offsets)
+        bounds = entries.withUnsafeBytes { Bounds(of: $0, offsets) }
+        sorted =
+            ids.isEmpty
+            ? entries.withUnsafeBytes { SortedValues(of: $0, offsets) }
+            : SortedValues(ids: ids, texts: narrow(texts), numbers: narrow(numbers))
     }
 }
 

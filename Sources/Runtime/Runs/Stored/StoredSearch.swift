@@ -3,14 +3,15 @@ import FlotillaValues
 
 /// Finds the stored runs that match a filter, by their outlines. Not for a loop.
 ///
-/// It has no index. Kinds and terms rule out most segments, and an entry's head most of the remaining runs.
+/// It asks every segment. A summary's bounds, kinds, terms and sorted values answer without a pass over its runs.
 struct StoredSearch {
     private let filter: WorkflowFilter
     private let runs: RunMap
     private let unserved: Set<AssignmentIndex.Need>
     private let terms: [UInt32]
     private let prefix: [UInt8]
-    private let conditions: [AttributeCondition]
+    /// The conditions, grouped by the range of `SortedValues` that they narrow.
+    private let ranges: [[AttributeCondition]]
     /// Whether every candidate is a match.
     private let isExact: Bool
 
@@ -21,7 +22,8 @@ struct StoredSearch {
         ]
         terms = (filter.attributeTerms + relations.compactMap(\.self)).map(\.short)
         prefix = Array((filter.idPrefix ?? "").utf8)
-        conditions = filter.attributeConditions.filter { !$0.isOfStartOption }
+        let conditions = filter.attributeConditions.filter { !$0.isOfStartOption }
+        ranges = Array(Dictionary(grouping: conditions) { $0.name + [$0.isNumeric ? 1 : 0] }.values)
         var rest = filter
         (rest.status, rest.statuses, rest.type, rest.version, rest.excludesInternal) = (nil, nil, nil, nil, false)
         (rest.idPrefix, rest.startedFrom, rest.startedBefore, rest.finishedFrom, rest.finishedBefore) = (
@@ -35,16 +37,18 @@ struct StoredSearch {
         namespace: ByteText, order: ListOrder, after position: UInt64, limit: Int
     ) throws(LogError) -> [StoredRuns.Entry] {
         func rank(_ sequence: UInt64) -> UInt64 { order == .oldest ? sequence : ~sequence }
-        var spans: [(first: UInt64, segment: StoredRuns.Segment)] = []
-        for segment in runs.stored.segments {
-            let summary = segment.summary
-            let (one, other) = (rank(summary.head(at: 0).sequence), rank(summary.head(at: summary.count - 1).sequence))
-            if max(one, other) > rank(position) { spans.append((min(one, other), segment)) }
+        let segments = runs.stored.segments
+        var spans: [(first: UInt64, place: Int)] = []
+        for place in segments.indices {
+            let sequence = segments[place].summary.bounds.sequence
+            let (one, other) = (rank(sequence.min), rank(sequence.max))
+            if max(one, other) > rank(position) { spans.append((min(one, other), place)) }
         }
         var found: [(rank: UInt64, entry: StoredRuns.Entry)] = []
-        for (first, segment) in spans.sorted(by: { $0.first < $1.first }) {
+        for (first, place) in spans.sorted(by: { $0.first < $1.first }) {
             let (bound, before) = (found.count == limit ? found[limit - 1].rank : .max, found.count)
             guard first < bound else { break }
+            let segment = segments[place]
             for slot in candidates(in: segment) {
                 let entry = segment[slot]
                 let own = rank(entry.head.sequence)
@@ -75,33 +79,30 @@ struct StoredSearch {
 
     private func candidates(in segment: StoredRuns.Segment) -> SegmentSlots {
         let summary = segment.summary
-        guard summary.starts.latest >= filter.startedFrom ?? .min,
-            summary.starts.earliest <= filter.startedBefore ?? .max,
-            terms.allSatisfy(summary.terms.contains)
-        else { return SegmentSlots() }
-        let kinds = summary.kinds.map { kind in
-            (filter.includes(kind.status) || kind.status == .running && filter.includes(.parked) && !unserved.isEmpty)
-                && (kind.status.isFinished || filter.includes(finishedAt: nil))
-                && filter.includes(type: kind.need.type.name)
-                && filter.version ?? kind.need.type.version == kind.need.type.version
-        }
-        guard kinds.contains(true) else { return SegmentSlots() }
         let (starts, ends) = ((filter.startedFrom, filter.startedBefore), (filter.finishedFrom, filter.finishedBefore))
-        func isWithin(_ time: Int64, _ range: (from: Int64?, before: Int64?)) -> Bool {
-            time >= range.from ?? .min && range.before.map { time < $0 } ?? true
+        func overlaps(_ times: (min: Int64, max: Int64), _ range: (from: Int64?, before: Int64?)) -> Bool {
+            times.max >= range.from ?? .min && range.before.map { times.min < $0 } ?? true
         }
+        guard overlaps(summary.bounds.startedAt, starts), overlaps(summary.bounds.time, ends),
+            terms.allSatisfy(summary.mayHave)
+        else { return SegmentSlots() }
         var found = segment.live
-        for condition in conditions where !found.isEmpty {
-            found = found.subtracting(
-                summary.matches { _, _, outline in
-                    Run.attribute(condition.name, inOutline: outline).map { !condition.holds(for: $0) } ?? true
-                })
+        if !prefix.isEmpty { found = found.intersection(summary.slots(withPrefix: prefix)) }
+        for range in ranges where !found.isEmpty { found = found.intersection(summary.slots(meeting: range)) }
+        guard !found.isEmpty, summary.kinds.contains(where: includes) else { return SegmentSlots() }
+        let kinds = summary.kinds.map(includes)
+        for slot in found {
+            let head = summary.head(at: summary.slots.position(of: slot))
+            let isInTime = overlaps((head.startedAt, head.startedAt), starts) && overlaps((head.time, head.time), ends)
+            if !isInTime || !kinds[Int(head.kind)] { found.remove(slot) }
         }
-        guard !found.isEmpty else { return found }
-        let others = summary.matches { head, id, _ in
-            !kinds[Int(head.kind)] || !isWithin(head.startedAt, starts) || !isWithin(head.time, ends)
-                || !id.starts(with: prefix)
-        }
-        return found.subtracting(others)
+        return found
+    }
+
+    private func includes(_ kind: SegmentSummary.Kind) -> Bool {
+        (filter.includes(kind.status) || kind.status == .running && filter.includes(.parked) && !unserved.isEmpty)
+            && (kind.status.isFinished || filter.includes(finishedAt: nil))
+            && filter.includes(type: kind.need.type.name)
+            && filter.version ?? kind.need.type.version == kind.need.type.version
     }
 }

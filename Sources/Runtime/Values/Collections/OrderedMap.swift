@@ -143,23 +143,12 @@ package struct OrderedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable
     /// The piece that has the key, or would: the first whose last key is not below it.
     @inlinable
     func piece(of key: Key) -> Int {
-        Self.partition(pieces.count) { pieces[$0][pieces[$0].count - 1].key < key }
+        binarySearch(pieces.count) { pieces[$0][pieces[$0].count - 1].key < key }
     }
 
     /// The first member that is not below the key.
     @inlinable
-    func place(of key: Key, in piece: [Element]) -> Int { Self.partition(piece.count) { piece[$0].key < key } }
-
-    /// Binary search: the first number for which `isBefore` does not hold.
-    @inlinable
-    static func partition(_ count: Int, _ isBefore: (Int) -> Bool) -> Int {
-        var (low, high) = (0, count)
-        while low < high {
-            let middle = (low + high) / 2
-            if isBefore(middle) { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
+    func place(of key: Key, in piece: [Element]) -> Int { binarySearch(piece.count) { piece[$0].key < key } }
 
     @inlinable
     package init() {}
@@ -171,4 +160,15 @@ package struct OrderedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable
             Array(members.dropFirst($0).prefix(Self.pieceCount))
         }
     }
+}
+
+/// Returns the first number below `count` for which `isBefore` does not hold, or `count`.
+@inlinable
+package func binarySearch(_ count: Int, _ isBefore: (Int) -> Bool) -> Int {
+    var (low, high) = (0, count)
+    while low < high {
+        let middle = (low + high) / 2
+        if isBefore(middle) { low = middle + 1 } else { high = middle }
+    }
+    return low
 }
