@@ -92,7 +92,7 @@ package final class AdmissionGate: Sendable {
 
     private func isFull(_ memory: Int, runBytes: Int) -> Bool {
         guard memory > limits.memoryBytes else { return false }
-        guard limits.memoryBytes == AdmissionLimits.defaultMemoryBytes else { return true }
+        guard !limits.isMemorySet else { return true }
         measurements.ring()
         return runBytes > limits.memoryBytes / 16
     }

@@ -25,9 +25,12 @@ public struct AdmissionLimits: Hashable, Sendable {
     ///
     /// The default rejects nothing while the runs take less than a sixteenth of it, because the memory is then your
     /// program's. A value that you set always applies.
-    public var memoryBytes = AdmissionLimits.defaultMemoryBytes
+    public var memoryBytes = AdmissionLimits.defaultMemoryBytes {
+        didSet { isMemorySet = true }
+    }
 
-    package static let defaultMemoryBytes = MachineMemory.available().map { $0 / 5 * 4 } ?? .max
+    private(set) var isMemorySet = false
+    private static let defaultMemoryBytes = MachineMemory.available().map { $0 / 5 * 4 } ?? .max
 
     /// Creates the default limits, which do not limit the number of runs.
     public init() {}

@@ -118,6 +118,15 @@ import Testing
         }
     }
 
+    @Test("a memory limit that is set applies to the whole process, even if it equals the default")
+    func explicitDefault() async throws {
+        var limits = AdmissionLimits()
+        let limit = limits.memoryBytes
+        limits.memoryBytes = limit
+        let gate = AdmissionGate(limits, now: { MonotonicTime(nanoseconds: 0) }, memory: { limit + 1 })
+        await #expect(throws: WorkflowError.self) { try await gate.admit(1) {} }
+    }
+
     @Test("a gate that refuses for memory has freed memory returned, but not at every request")
     func trims() async throws {
         let (now, trims) = (Lock(MonotonicTime(nanoseconds: 0)), Lock(0))
