@@ -69,6 +69,29 @@ import Testing
         }
     }
 
+    @Test("a lagging member drops the values that it had before it fell behind")
+    func lagging() async throws {
+        let workflow = Workflow("pausing", version: 1) { (_: Int, context: WorkflowContext) async throws -> Int in
+            for value in 0..<40 {
+                if value == 3 { _ = try await context.receive(Self.go) }
+                try await context.emit(try await context.step("next") { _ in value })
+            }
+            return 0
+        }
+        try await withSimulation(seed: 1, workflows: [workflow], configure: Self.configure) { simulation in
+            try await simulation.submit(workflow, id: "a", input: 0)
+            await simulation.advance(by: .seconds(2))
+            simulation.partition([3], from: [1, 2])
+            await simulation.advance(by: .seconds(10))
+            try await simulation.node(1).signal("a", Self.go, 1)
+            await simulation.advance(by: .seconds(10))
+            simulation.heal()
+            try await simulation.untilConverged()
+            let events = try await simulation.node(3).wholeHistory(of: "a").events
+            #expect(events.count { $0.value == PayloadCoding.droppedValue } == 37)
+        }
+    }
+
     @Test("a function that reads its checkpoint gets the original values in a replay")
     func reading() async throws {
         let draws = Lock(0)

@@ -53,6 +53,8 @@ extension RunExecution {
     private static let keepingOfNode: UInt64 = 1 << 63
 
     package func keeping(askedByWorker asked: UInt64) -> UInt64 {
+        // Replicas of an earlier version would stop at the field.
+        guard environment.context.featureLevel.agreed >= FeatureLevel.release4 else { return 0 }
         guard asked >= Self.keepingOfNode else { return asked }
         return defaultKeeping == 0 ? 0 : max(defaultKeeping, asked - Self.keepingOfNode)
     }
