@@ -23,7 +23,8 @@ enum DevCommand {
             .value("data", "DIR", "data directory (default: \(directory))"),
             .flag("memory", "keep all data in memory; it is lost when the node stops"),
             .value("log-level", "LEVEL", "trace, debug, info, notice, warning, error or critical (default: notice)"),
-        ] + JobSettings.options.filter { $0.name == "jobs-allow" })
+        ] + JobSettings.options.filter { $0.name == "jobs-allow" }
+            + RetentionOptions.options.filter { ["keep-values", "run-cache"].contains($0.name) })
 
     static func subcommand(
         workflows: [any RegisterableWorkflow], services: [FleetService], sample: String?
