@@ -128,6 +128,10 @@ import Testing
             if kind == "hold" {
                 await simulation.advance(by: .seconds(20))
                 try await until(12, areStoredIn: simulation)
+                let overdue = try await node.running().runStoreGauges().first {
+                    $0.name == "flotilla_dormant_overdue_seconds"
+                }
+                #expect((20..<120).contains(overdue?.value ?? 0))
                 try await node.resumeFleet()
             }
             #expect(try await simulation.result(of: "r12", as: Int.self) == 0)
