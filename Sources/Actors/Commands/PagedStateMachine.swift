@@ -22,4 +22,6 @@ package protocol PagedStateMachine: AnyObject {
     func retainSnapshot(at index: LogIndex)
     /// The replica will neither restart from an earlier snapshot nor serve one.
     func releaseSnapshots(before index: LogIndex)
+    /// Frees all unused disk space, because this node's disk is nearly full.
+    func freeDiskSpace()
 }

@@ -25,7 +25,12 @@ extension GroupScheduler {
         guard let end = seeksRoomUntil else { return }
         if end < now { seeksRoomUntil = nil }
         context.setSeeksRoom(seeksRoomUntil != nil)
-        for group in groupsInOrder { group.assumeOnLoop { $0.takeSnapshotForRoom() } }
+        for group in groupsInOrder {
+            group.assumeOnLoop { group in
+                group.takeSnapshotForRoom()
+                group.sweepForRoom()
+            }
+        }
         if context.shortage != nil {
             logWriter.lookAtRoom { [weak self] in self?.assumeOnLoop { $0.noteShortage() } }
         }
@@ -58,5 +63,15 @@ extension RaftGroup {
         let cost = metrics.lastSnapshot.map { $0.duration * 10 } ?? .zero
         snapshots.isForRoomAt = now.advanced(by: max(.seconds(3), cost))
         takeSnapshot(behind: core.appliedIndex, appliedTerm)
+    }
+
+    /// A backup or a lack of space may have prevented the deletions after the last snapshot, and no other may follow.
+    func sweepForRoom() {
+        guard let paged, stopReason == nil, context.shortage != nil,
+            snapshots.isSweepDueAt.map({ $0 <= loop.now }) ?? true
+        else { return }
+        snapshots.isSweepDueAt = loop.now.advanced(by: .seconds(3))
+        paged.releaseSnapshots(before: snapshots.named)
+        paged.freeDiskSpace()
     }
 }

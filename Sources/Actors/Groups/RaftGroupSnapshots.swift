@@ -14,6 +14,10 @@ struct SnapshotState {
     var isDueAt: MonotonicTime?
     /// When the next one may be taken because the disk is nearly full.
     var isForRoomAt: MonotonicTime?
+    /// When unused rows are next deleted for that reason.
+    var isSweepDueAt: MonotonicTime?
+    /// The newest one that the log has named durably since the start.
+    var named = LogIndex.zero
     /// When a member last asked for data that belongs to one.
     var servedAt: MonotonicTime?
     /// Nil until there is one, and again some time after the last.
@@ -163,6 +167,7 @@ extension RaftGroup {
     /// The log names a snapshot durably: older ones are superfluous.
     func compactSnapshots(_ named: SnapshotMetadata) {
         let id = SnapshotID(identity, named)
+        snapshots.named = named.index
         let isServing = snapshots.servedAt.map { $0.duration(to: loop.now) < SnapshotState.transferTimeout } ?? false
         if !isServing || context.seeksRoom { paged?.releaseSnapshots(before: named.index) }
         // The older one is for followers that may be fetching it.

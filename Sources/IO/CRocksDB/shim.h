@@ -13,7 +13,12 @@
     X(close) \
     X(column_family_handle_destroy) \
     X(approximate_sizes_cf) \
-    X(compact_range_cf) \
+    X(compact_range_cf_opt) \
+    X(compactoptions_create) \
+    X(compactoptions_destroy) \
+    X(compactoptions_set_exclusive_manual_compaction) \
+    X(disable_manual_compaction) \
+    X(enable_manual_compaction) \
     X(delete_file_in_range_cf) \
     X(flush_cf) \
     X(flushoptions_create) \
@@ -38,9 +43,13 @@
     X(options_set_create_missing_column_families) \
     X(options_set_info_log_level) \
     X(options_set_keep_log_file_num) \
+    X(options_set_max_bytes_for_level_base) \
+    X(options_set_max_compaction_bytes) \
+    X(options_set_max_manifest_file_size) \
     X(options_set_max_open_files) \
     X(options_set_max_total_wal_size) \
     X(options_set_paranoid_checks) \
+    X(options_set_target_file_size_base) \
     X(options_set_wal_recovery_mode) \
     X(options_set_write_buffer_size) \
     X(pinnableslice_destroy) \

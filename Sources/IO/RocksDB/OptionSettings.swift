@@ -37,6 +37,13 @@ struct OptionSettings {
         functions.options_set_max_open_files(options, Self.openFiles)
         functions.options_set_keep_log_file_num(options, Self.reports)
         functions.options_set_info_log_level(options, Self.reportLevel)
+        guard wanted.hasSmallFiles else { return }
+        let fileBytes = UInt64(wanted.writeBufferBytes)
+        functions.options_set_target_file_size_base(options, fileBytes)
+        functions.options_set_max_bytes_for_level_base(options, 4 * fileBytes)
+        functions.options_set_max_compaction_bytes(options, 4 * fileBytes)
+        // The manifest logs every file, up to 1 GiB by default.
+        functions.options_set_max_manifest_file_size(options, 64 << 20)
     }
 
     /// An open database keeps what it needs of them.

@@ -19,6 +19,8 @@ public final class RocksDatabase: @unchecked Sendable {
         ///
         /// Use it for data that is written without syncing, and that its owner can write again.
         public var keepsWhatIsBeforeDamage = false
+        /// Whether files have the size of a memtable. A compaction then needs room for a few of them, not for hundreds of MiB.
+        package var hasSmallFiles = false
         public init() {}
     }
 
@@ -119,8 +121,8 @@ public final class RocksDatabase: @unchecked Sendable {
         }
     }
 
-    /// Rewrites the files of a range without its deleted entries, if they take more than `bytesMax`.
-    package func compact(from start: [UInt8], before end: [UInt8], in family: Int, ifLargerThan bytesMax: UInt64) {
+    /// About the compressed size of a range, with its deleted entries and without the memtables.
+    package func size(from start: [UInt8], before end: [UInt8], in family: Int) -> UInt64 {
         start.withChars { start, startCount in
             end.withChars { end, endCount in
                 var size: UInt64 = 0
@@ -128,11 +130,27 @@ public final class RocksDatabase: @unchecked Sendable {
                     functions.approximate_sizes_cf(
                         database, families[family + 1], 1, [start], [startCount], [end], [endCount], &size, $0)
                 }
-                // The new files are written before the old ones are deleted, and the log may share the disk.
-                guard size > bytesMax, Self.freeBytes(at: path) ?? .max > bytesMax else { return }
-                functions.compact_range_cf(database, families[family + 1], start, startCount, end, endCount)
+                return size
             }
         }
+    }
+
+    /// Merges all levels into the last, which drops deleted entries. Files that nothing overlaps are not rewritten.
+    package func compact(_ family: Int) {
+        // The new files are written before the old ones are deleted, and the log may share the disk.
+        guard Self.freeBytes(at: path) ?? .max > 12 << 20 else { return }
+        let options = functions.compactoptions_create()
+        defer { functions.compactoptions_destroy(options) }
+        // Writes would stall without the automatic compactions.
+        functions.compactoptions_set_exclusive_manual_compaction(options, 0)
+        functions.compact_range_cf_opt(database, families[family + 1], options, nil, 0, nil, 0)
+    }
+
+    /// Makes all calls of `compact` return early while `body` runs.
+    package func withoutCompactions(_ body: () -> Void) {
+        functions.disable_manual_compaction(database)
+        defer { functions.enable_manual_compaction(database) }
+        body()
     }
 
     private func writing(_ body: () throws(RocksDBError) -> Void) throws(RocksDBError) {

@@ -67,10 +67,12 @@ extension CheckpointJournal {
         guard rowAccess.groups.withLock({ $0.remove(group) }) != nil else { return }
         rowAccess.removals.withLock { $0[group, default: 0] += 1 }
         append([.removeRows(group, [0..<UInt64.max])])
-        tidy { store throws(LogError) in
-            try store.sync()
-            store.reclaim([RowSpan(rows: 0..<UInt64.max, bytes: 0)], of: group)
-        }
+        tidy { store throws(LogError) in try store.sync() }
+    }
+
+    /// Has the store free what it can, also while the backlog waits for space. It does not open the store.
+    func reclaim() {
+        worker.submit({ self.withOpenStore { $0.reclaim() } }, then: {}, on: loop)
     }
 
     func rows(of group: GroupID) -> RowSource {

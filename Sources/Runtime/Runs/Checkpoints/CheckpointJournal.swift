@@ -258,6 +258,11 @@ package final class CheckpointJournal: Sendable {
         return try result.get()
     }
 
+    /// Runs `body` if the store is open, without writing the backlog. Blocks.
+    func withOpenStore(_ body: (any CheckpointStore) -> Void) {
+        state.withLock { if case .open(let store) = $0 { body(store) } }
+    }
+
     private func writeBacklog(to store: any CheckpointStore, _ state: inout State) throws(LogError) {
         let (changes, bytes) = takeBacklog()
         do throws(LogError) {

@@ -25,8 +25,8 @@ package protocol CheckpointStore: AnyObject, Sendable {
     ) throws(LogError) -> [CheckpointRecord]
     /// A row of the group's stored runs. Unlike other calls, it may overlap any call but `close`.
     func row(_ number: UInt64, of group: GroupID) throws(LogError) -> [UInt8]?
-    /// Begins to free the space of removed rows.
-    func reclaim(_ spans: [RowSpan], of group: GroupID)
+    /// Begins to free the space of everything that was removed, however little that is.
+    func reclaim()
     /// Begins to read the records that a group has now.
     func scan(_ group: GroupID) -> HistoryScan
     /// Makes everything durable that was applied.
@@ -36,7 +36,7 @@ package protocol CheckpointStore: AnyObject, Sendable {
 }
 
 extension CheckpointStore {
-    package func reclaim(_ spans: [RowSpan], of group: GroupID) {}
+    package func reclaim() {}
 
     package func append(_ record: CheckpointRecord, to key: CheckpointKey) throws(LogError) {
         try apply([.append(key, record)])

@@ -11,7 +11,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
     private static let family = 0
 
     private let database: RocksDatabase
-    private let compactor: RowCompactor
+    private let compactor: StoreCompactor
     private let path: String
     private let scans = Lock<[HistoryScan]>([])
 
@@ -25,20 +25,29 @@ package final class RocksDBCheckpointStore: CheckpointStore {
         options.keepsWhatIsBeforeDamage = !isReadOnly
         options.writeBufferBytes = 4 << 20
         options.cacheBytes = 4 << 20
+        options.hasSmallFiles = true
         do throws(RocksDBError) {
             database = try RocksDatabase(
                 path: path, columnFamilies: ["checkpoints"], options: options, isReadOnly: isReadOnly)
         } catch {
             throw LogError(checkpoints: path, error)
         }
-        compactor = RowCompactor(database, family: Self.family)
+        compactor = StoreCompactor(database, family: Self.family)
     }
 
-    package func reclaim(_ spans: [RowSpan], of group: GroupID) { compactor.add(spans, of: group) }
+    package func reclaim() {
+        compactor.request()
+        resumeCompactor()
+    }
+
+    /// A scan keeps the old files, so a compaction under it could double the store.
+    private func resumeCompactor() {
+        if scans.withLock({ $0.allSatisfy(\.hasEnded) }) { compactor.resume() }
+    }
 
     package func apply(_ changes: [CheckpointChange]) throws(LogError) {
         let batch = RocksBatch(for: database)
-        var emptied: [(start: [UInt8], last: [UInt8])] = []
+        var (emptied, deleted) = ([StoreCompactor.KeyRange](), [StoreCompactor.KeyRange]())
         var dropped: [CheckpointRun: [ByteText: Range<UInt64>]] = [:]
         for change in changes {
             switch change {
@@ -54,17 +63,22 @@ package final class RocksDBCheckpointStore: CheckpointStore {
             case .remove(let run):
                 dropped[run] = nil
                 batch.remove(from: run.bytes, before: run.bytes.prefixEnd, in: Self.family)
+                // RocksDB 7 ends a file only at a point key. Range tombstones alone would make one compaction of a whole level.
+                batch.remove(run.bytes, in: Self.family)
+                deleted.append((run.bytes, run.bytes.prefixEnd))
             case .putRows(let group, let rows):
                 for row in rows { batch.put(row.bytes, for: group.key(ofRow: row.number), in: Self.family) }
             case .removeRows(let group, let ranges):
                 for range in ranges {
+                    let (start, end) = (group.key(ofRow: range.lowerBound), group.key(ofRow: range.upperBound))
                     // Many range tombstones slow every read down.
                     guard range.upperBound - range.lowerBound > SegmentSlots.capacity else {
                         for number in range { batch.remove(group.key(ofRow: number), in: Self.family) }
+                        deleted.append((start, end))
                         continue
                     }
-                    let start = group.key(ofRow: range.lowerBound)
-                    batch.remove(from: start, before: group.key(ofRow: range.upperBound), in: Self.family)
+                    batch.remove(from: start, before: end, in: Self.family)
+                    batch.remove(start, in: Self.family)
                     emptied.append((start, group.key(ofRow: range.upperBound - 1)))
                 }
             }
@@ -76,6 +90,10 @@ package final class RocksDBCheckpointStore: CheckpointStore {
         } catch {
             throw LogError(checkpoints: path, error)
         }
+        // The two differ too much in size for one sample.
+        compactor.noteDeleted(emptied)
+        compactor.noteDeleted(deleted)
+        resumeCompactor()
         for (run, series) in dropped {
             for (name, range) in series { try dropValues(range, of: CheckpointKey(run: run, name: name)) }
         }
@@ -139,6 +157,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
     }
 
     package func sync() throws(LogError) {
+        resumeCompactor()
         do throws(RocksDBError) {
             try database.flush()
         } catch {
@@ -147,6 +166,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
     }
 
     package func scan(_ group: GroupID) -> HistoryScan {
+        compactor.pause()
         let cursor = database.cursor(in: Self.family, from: group.historyPrefix, before: group.historyPrefix.prefixEnd)
         let scan = HistoryScan { [unowned self] () throws(LogError) in
             let found: (key: [UInt8], value: [UInt8])?
@@ -167,7 +187,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
 
     package func close() {
         for scan in scans.withLock({ $0 }) { scan.end() }
-        compactor.stop()
+        compactor.pause()
         database.close()
     }
 

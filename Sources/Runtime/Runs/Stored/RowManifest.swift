@@ -32,22 +32,6 @@ struct RowManifest: Sendable {
     }
     static func place(of row: UInt64) -> (segment: UInt64, slot: Int) { (row >> 8, Int(row & 0xFF)) }
 
-    /// All rows, in spans that had about 64 MiB when they were written. Not for a loop.
-    var spans: [RowSpan] {
-        var (spans, start, bytes) = ([RowSpan](), UInt64(0), UInt64(0))
-        var written: UInt64 = 0
-        for (number, segment) in segments.elements {
-            written += segment.bytes * UInt64(segment.size) / UInt64(max(1, segment.live.count))
-            // The second term is for keys and outlines.
-            bytes += segment.bytes + UInt64(segment.live.count) * 128
-            guard written >= 64 << 20, number + 1 < next else { continue }
-            let end = Self.row(number + 1, slot: 0)
-            spans.append(RowSpan(rows: start..<end, bytes: bytes))
-            (start, bytes, written) = (end, 0, 0)
-        }
-        return spans + [RowSpan(rows: start..<Self.row(next, slot: 0), bytes: bytes)]
-    }
-
     /// The rows that have become unused since an earlier manifest. Not for a loop.
     ///
     /// No later state refers to any of them, whatever `earlier` is. That only keeps rows from being deleted twice.

@@ -65,8 +65,6 @@ final class RowPins: Sendable {
     private static func sweep(_ store: any CheckpointStore, upTo pin: RowPin) throws(LogError) {
         var reader = ProtobufReader(try store.row(sweptRow, of: pin.group) ?? [])
         let garbage = pin.manifest.garbage(since: (try? RowManifest(from: &reader)) ?? RowManifest())
-        // A restart may have interrupted the last one.
-        defer { store.reclaim(pin.manifest.spans, of: pin.group) }
         guard !garbage.isEmpty else { return }
         var writer = ProtobufWriter()
         pin.manifest.write(to: &writer)

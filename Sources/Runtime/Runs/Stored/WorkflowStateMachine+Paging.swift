@@ -71,4 +71,6 @@ extension WorkflowStateMachine: PagedStateMachine {
     }
 
     package func releaseSnapshots(before index: LogIndex) { pins.releaseSnapshots(before: index) }
+
+    package func freeDiskSpace() { checkpoints.reclaim() }
 }

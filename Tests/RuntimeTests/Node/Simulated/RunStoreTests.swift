@@ -1,3 +1,4 @@
+import FlotillaAPI
 import FlotillaActors
 import FlotillaFleet
 import FlotillaIO

@@ -74,7 +74,7 @@ import Testing
             try store.apply([.putRows(one, rows), .putRows(other, rows), .append(key("a"), record(0))])
             try store.sync()
             try store.apply([.removeRows(one, [1..<3, 4..<599])])
-            store.reclaim([RowSpan(rows: 0..<600, bytes: 0)], of: one)
+            store.reclaim()
             try store.sync()
             let opened = kind == .memory ? store : try reopen()
             #expect(try rows.filter { try opened.row($0.number, of: one) == $0.bytes }.map(\.number) == [0, 3, 599])
