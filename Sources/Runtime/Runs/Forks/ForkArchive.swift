@@ -22,6 +22,17 @@ package struct ForkArchive: Hashable, Sendable {
         }
     }
 
+    /// When the function wrote the values of one checkpoint or stream. See `Run.inheritedPositions`.
+    package struct Positions: Hashable, Sendable {
+        /// The most of a whole fork, because they stay in its state.
+        package static let countMax = 50_000
+
+        var name: ByteText
+        var times: [Int64]
+
+        package init(name: ByteText, times: [Int64]) { (self.name, self.times) = (name, times) }
+    }
+
     /// How much may come along, in bytes, and how much of an input besides.
     package static let bytesMax = WorkflowLimits.payloadBytesMax - (512 << 10)
     package static let inputBytesBesides = 256 << 10
@@ -32,6 +43,8 @@ package struct ForkArchive: Hashable, Sendable {
     package var series: [Series] = []
     /// From `FeatureLevel.release4` on: the checkpoints and streams that steps have written to, which no replay repeats.
     package var values: [Series] = []
+    /// From `FeatureLevel.release4` on: the other checkpoints and streams.
+    package var positions: [Positions] = []
     /// What was recorded before this time comes along.
     package var before: Int64
     /// At that time the step was recorded that the fork does again.
@@ -70,6 +83,12 @@ extension ForkArchive {
         }
         writer.varintAlways(2, UInt64(bitPattern: before))
         writer.bool(3, isRecorded)
+        for series in positions {
+            writer.message(5) { writer in
+                writer.string(1, series.name.text)
+                writer.packed(2, series.times.map { UInt64(bitPattern: $0) })
+            }
+        }
     }
 
     package init(from reader: inout ProtobufReader) throws(WireError) {
@@ -84,6 +103,9 @@ extension ForkArchive {
             case 4:
                 var inner = try reader.message()
                 values.append(try Series(from: &inner))
+            case 5:
+                var inner = try reader.message()
+                positions.append(try Positions(from: &inner))
             default: throw reader.unknownField(in: "what a fork brings along")
             }
         }
@@ -126,5 +148,19 @@ extension ForkArchive.Series {
             }
         }
         return try CheckpointRecord(sequence: sequence, decoding: bytes)
+    }
+}
+
+extension ForkArchive.Positions {
+    fileprivate init(from reader: inout ProtobufReader) throws(WireError) {
+        var (name, times) = ("", [UInt64]())
+        while let field = try reader.next() {
+            switch field {
+            case 1: name = try reader.string()
+            case 2: try reader.packed(into: &times)
+            default: throw reader.unknownField(in: "the positions that a fork inherits")
+            }
+        }
+        self.init(name: ByteText(name), times: times.map { Int64(bitPattern: $0) })
     }
 }

@@ -66,10 +66,9 @@ extension WorkflowEngine {
         of source: Run, before step: StepKey, _ id: String, besides inputBytes: Int
     ) async throws -> ForkArchive? {
         let keepsValues = environment.context.featureLevel.agreed >= FeatureLevel.release4
-        let written = source.checkpoints.sorted().filter { name, latest in
-            keepsValues && latest.first == 0 && source.steps[.writer(of: name, 0)] != nil
-        }
-        guard source.archives != nil || !written.isEmpty else { return nil }
+        let all = source.checkpoints.sorted().filter { keepsValues && $0.value.first == 0 }
+        let written = all.filter { source.steps[.writer(of: $0.key, 0)] != nil }
+        guard source.archives != nil || !all.isEmpty else { return nil }
         let archives = source.archives ?? BucketedMap()
         let key = RunKey(defaultNamespace, id)
         let owner = source.checkpointRun(key, in: environment.group)
@@ -125,8 +124,42 @@ extension WorkflowEngine {
                     "a fork lacks what earlier steps wrote, because that is too large",
                     ["source": id.printable, "name": name.text.printable, "limit": "\(roomMax)"])
             }
+            var left = ForkArchive.Positions.countMax
+            for (name, latest) in all where source.steps[.writer(of: name, 0)] == nil {
+                room -= name.text.utf8.count + 16
+                let times = try await positions(
+                    of: CheckpointKey(run: owner, name: name), latest.count, in: source, before: found.before,
+                    limit: max(0, min(left, room / 10)))
+                if room >= 0 { found.positions.append(ForkArchive.Positions(name: name, times: times)) }
+                (left, room) = (left - times.count, room - 10 * times.count)
+            }
             return found
         }
+    }
+
+    /// The times of a series' values before a moment. A source that is a fork itself has inherited the first ones.
+    private func positions(
+        of series: CheckpointKey, _ count: UInt64, in source: Run, before moment: Int64, limit: Int
+    ) async throws -> [Int64] {
+        var (times, isWhole) = (source.inheritedPositions(of: series.name), true)
+        do {
+            while times.count < count, times.count <= limit, times.last ?? .min < moment {
+                times += try await environment.checkpoints.page(
+                    of: series, from: UInt64(times.count), limit: 1_000, until: count
+                )
+                .map(\.recordedAt)
+            }
+        } catch let error as LogError where error.code == .damaged {
+            // A fork is the way to continue a run whose history is lost.
+            isWhole = false
+        }
+        let earlier = times.prefix { $0 < moment }
+        if !isWhole || earlier.count > limit {
+            environment.logger.warning(
+                "a fork lacks the order of some earlier values, so branches that write them may finish in another order",
+                ["source": series.run.run.workflowID.text.printable, "name": series.name.text.printable])
+        }
+        return Array(earlier.prefix(limit))
     }
 
     /// What this node's configuration says of how many may run; see `AdmissionLimits`.

@@ -21,7 +21,7 @@ extension RunExecution {
         }
     }
 
-    private func isRecorded(_ record: RecordKey) -> Bool {
+    func isRecorded(_ record: RecordKey) -> Bool {
         let key = record.key
         guard record.kind != .checkpoint else { return key.occurrence < recorded.checkpoints[key.name]?.count ?? 0 }
         return recorded.outcome(of: record) != nil || recorded.archives?[key.name]?.holds(key.occurrence) == true

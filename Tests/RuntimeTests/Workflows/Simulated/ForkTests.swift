@@ -33,6 +33,43 @@ import Testing
         }
     }
 
+    @Test(
+        "a race keeps its order in a fork, its replay and its own fork, although the branches write their values again")
+    func racingWrites() async throws {
+        let racing = Workflow<Int, [[Int]]>("racing", version: 1) { _, context in
+            let order = Lock<[Int]>([])
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                for (branch, seconds) in [3, 2, 1, 1].enumerated() {
+                    group.addTask {
+                        try await context.emit(context.workflowID)
+                        try await context.sleep(for: .seconds(seconds), name: "quote \(branch)")
+                        // The last branch overtakes this write.
+                        if branch == 2 { try await context.checkpoint("seen", branch, keepLast: 1) }
+                        order.withLock { $0.append(branch) }
+                    }
+                }
+                try await group.waitForAll()
+            }
+            let booked = try await context.step("book") { _ in order.withLock { $0 } }
+            let paid = try await context.step("pay") { _ in order.withLock { $0 } }
+            try await context.sleep(for: .seconds(60))
+            return [booked, paid, order.withLock { $0 }]
+        }
+        try await withSimulation(seed: 1, workflows: [racing]) { simulation in
+            let (node, orders) = (
+                try simulation.node(1), try await simulation.submit(racing, id: "a", input: 0).result()
+            )
+            for (source, id) in [("a", "b"), ("b", "c")] {
+                _ = try await node.fork(source, from: "pay", id: id)
+                #expect(try await simulation.result(of: id, as: [[Int]].self) == orders)
+                let emitted = try await node.stream(of: id, as: String.self).reduce("") { $0 + $1.value }
+                #expect(emitted == String(repeating: id, count: 4))
+                let replay = try HistoryReplay(try await node.wholeHistory(of: id), against: racing.definition)
+                #expect(try await replay.difference() == nil)
+            }
+        }
+    }
+
     private static func fork(_ step: StepKey, as id: String, run: UInt64, of source: String = "a") -> WorkflowOperation
     {
         guard case .startRun(let start) = Bench.start(id, run: run, input: "") else { preconditionFailure("no start") }

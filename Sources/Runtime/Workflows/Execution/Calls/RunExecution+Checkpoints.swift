@@ -42,11 +42,25 @@ extension RunExecution {
             writeBehind(.setCheckpoint(address, record.key, value: bytes, keeping: keeping(keepLast, at: record.key)))
             return state.withLock { $0.checkpoints.didWrite(bytes, as: record.key) }
         }
+        if inheritedPlace(of: record) != nil, !isRecorded(record), !isDryRun {
+            // The call has its outcome already, and later outcomes must not overtake it during the write.
+            holdDeliveries()
+            write(bytes, to: key, slot, keepLast) { [self] error in
+                if let error { stop(afterLostRecords: error) }
+                releaseDeliveries()
+            }
+        }
         let reply = try await schedule(record, .record) { [self] in
             write(bytes, to: key, slot, keepLast) { if let error = $0 { self.fail(record, error) } }
         }
         guard case .outcome(.value(let latest)) = reply else { throw unexpected(record) }
         state.withLock { $0.checkpoints.didWrite(latest.isEmpty ? bytes : latest, as: record.key) }
+    }
+
+    /// The position of a fork's write in the history of its source.
+    func inheritedPlace(of write: RecordKey) -> EventPosition? {
+        withWriter(of: write.key.name) { $0.inheritedPosition(of: write.key.occurrence) }
+            .map { EventPosition(time: $0, kind: write.kind, key: write.key) }
     }
 
     /// A worker sets this bit of `SetCheckpoint.keeping` to ask for the setting of the run's node. The rest is a minimum.

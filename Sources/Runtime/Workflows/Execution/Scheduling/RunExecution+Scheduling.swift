@@ -183,6 +183,11 @@ extension RunExecution {
         }
         var known = recorded.outcome(of: record)
         if known == nil { known = try await archivedOutcome(of: record) }
+        if record.kind == .checkpoint, let place = inheritedPlace(of: record) {
+            if known != nil { claim(record) }
+            state.withLock { $0.scheduler.hasOldCallInTurn = true }
+            return RecordedOutcome(place: place, outcome: known?.outcome ?? .value([]))
+        }
         guard known != nil || record.kind == .sleep && recorded.timers[record.key] != nil else { return nil }
         claim(record)
         let isLate = state.withLock { state in

@@ -21,6 +21,7 @@ struct CheckpointWriter {
 
     private let name: ByteText
     private let recordedCount: UInt64
+    private let inherited: [Int64]
     /// The recorded numbers that steps wrote, in order.
     private(set) var writtenBySteps: ArraySlice<Range<UInt64>> = []
     private var markerCount: UInt64 = 0
@@ -36,6 +37,7 @@ struct CheckpointWriter {
         let last = run.checkpoints[name]
         let count = last?.count ?? 0
         (self.name, recordedCount, claimed, written) = (name, count, count, count)
+        inherited = run.inheritedPositions(of: name)
         latest = last.flatMap { $0.value.isEmpty ? nil : $0.value }
         var start: UInt64?
         while let marker = run.steps[StepKey.writer(of: name, markerCount)] {
@@ -49,6 +51,9 @@ struct CheckpointWriter {
 
     /// How many of the recorded values the function wrote. Valid before the first claim.
     var functionWriteCount: UInt64 { writtenBySteps.reduce(recordedCount) { $0 - UInt64($1.count) } }
+
+    /// See `Run.inheritedPositions`.
+    func inheritedPosition(of number: UInt64) -> Int64? { number < inherited.count ? inherited[Int(number)] : nil }
 
     mutating func claimForFunction() -> Slot {
         while let range = writtenBySteps.first, range.lowerBound <= replayed {
