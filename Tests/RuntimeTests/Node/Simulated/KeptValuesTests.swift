@@ -69,6 +69,22 @@ import Testing
         }
     }
 
+    @Test("a checkpoint that is written during a drain keeps no extra value")
+    func draining() async throws {
+        let hasDrained = Lock(false)
+        let workflow = Workflow("draining", version: 1) { (_: Int, context: WorkflowContext) async throws -> Int in
+            try await context.checkpoint("seen", 0, keepLast: 1)
+            if !hasDrained.withLock({ exchange(&$0, with: true) }) { context.execution.drain() }
+            try await context.checkpoint("seen", 1, keepLast: 1)
+            return 0
+        }
+        try await withSimulation(seed: 1, workflows: [workflow], configure: Self.configure) { simulation in
+            try await simulation.submit(workflow, id: "a", input: 0)
+            _ = try await simulation.result(of: "a", as: Int.self)
+            #expect(try await simulation.node(1).checkpoints("seen", of: "a").checkpoints.map(\.number) == [1])
+        }
+    }
+
     @Test("a lagging member drops the values that it had before it fell behind")
     func lagging() async throws {
         let workflow = Workflow("pausing", version: 1) { (_: Int, context: WorkflowContext) async throws -> Int in

@@ -37,8 +37,7 @@ import Testing
         try await body(store) {
             try files.list(path).filter { $0.hasSuffix(".sst") }.reduce(0) { total, name in
                 guard let file = try? files.open(path + "/" + name, create: false) else { return total }
-                defer { file.close() }
-                return try total + file.size()
+                return try total + file.size
             }
         }
     }

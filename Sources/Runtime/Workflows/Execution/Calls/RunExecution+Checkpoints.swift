@@ -33,7 +33,8 @@ extension RunExecution {
         let record = RecordKey(.checkpoint, StepKey(name, slot.number))
         let isLastJob = executor.isLastJob
         state.withLock { state in
-            let isAlone = isLastJob && state.scheduler.isEmpty && state.foreign?.function.allowsShortcut != false
+            let isAlone =
+                isLastJob && state.scheduler.hasNothingPending && state.foreign?.function.allowsShortcut != false
             if !StreamKey.isStream(key) { state.checkpoints.willWrite(slot.number, of: key, isAlone: isAlone) }
         }
         if bytes.count <= WriteBehind.valueBytesMax, mayWriteBehind(record),

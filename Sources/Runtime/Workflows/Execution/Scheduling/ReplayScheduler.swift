@@ -119,7 +119,8 @@ extension ReplayScheduler {
     }
 
     /// Whether no call, read or cancellation is pending.
-    var isEmpty: Bool { calls.count == 0 && openReads == 0 && !cancellation.isPending && !isFrozen }
+    var hasNothingPending: Bool { calls.count == 0 && openReads == 0 && !cancellation.isPending }
+    var isEmpty: Bool { hasNothingPending && !isFrozen }
 
     var hasDeliveredAll: Bool { ready.first == nil && openReads == 0 && !isFrozen }
 
