@@ -1,13 +1,17 @@
 """Starts and finds runs, completes awakeables and calls objects."""
 
 import functools
+import math
 from collections.abc import AsyncIterator, Iterable, Mapping
-from datetime import datetime
+from datetime import date, datetime
+from decimal import Decimal
+from enum import Enum
 from typing import Any, TypedDict, TypeVar, Unpack, overload
+from uuid import UUID
 
 from . import _failures
 from ._decoding import decoder, parse
-from ._encoding import checked_attributes, encode, present
+from ._encoding import assignment, checked_attributes, encode, present
 from ._fleet import FleetRequests
 from ._messages import Signal
 from ._objects import Method, Object, identify_method, method_codec
@@ -72,10 +76,18 @@ _COMPARISONS = {
 }
 
 
-def _comparison(keyword: str, name: str, value: str | None) -> str:
+def _comparison(keyword: str, name: str, value: object) -> str:
     if not name or "=" in name or value in (None, ""):
         raise InvalidInput(f"{keyword} needs a name without '=' and a value, not {name!r}: {value!r}")
-    return f"{name}={value}"
+    if isinstance(value, datetime):
+        raise InvalidInput(
+            f"{keyword} cannot compare {name!r} with a datetime, because its text does not sort by time; "
+            "store and compare str(value.timestamp())"
+        )
+    is_number = isinstance(value, int | float) and not isinstance(value, bool) and abs(value) < math.inf
+    if not is_number and not isinstance(value, str | Decimal | date | UUID | Enum):
+        raise InvalidInput(f"{keyword} needs a text or a finite number for {name!r}, not {value!r}")
+    return assignment(name, value)
 
 
 def _query(filter: RunFilter) -> Document:
@@ -83,11 +95,14 @@ def _query(filter: RunFilter) -> Document:
     for keyword in ("finished_from", "finished_before", "parent", "queue_key", *_COMPARISONS):
         if keyword in given and not given[keyword]:
             raise InvalidInput(f"{keyword} is {given[keyword]!r}; give it a value, or leave it out")
+    for keyword in ("parent", "queue_key"):
+        if not isinstance(given.get(keyword, ""), str | UUID):
+            raise InvalidInput(f"{keyword} must be a string, not {given[keyword]!r}")
     for keyword, parameter in _COMPARISONS.items():
         given[parameter] = [_comparison(keyword, *entry) for entry in given.pop(keyword, {}).items()]
     if "workflow" in given:
         given["type"] = identify(given.pop("workflow"), None)[0]
-    given["attribute"] = [f"{name}={value}" for name, value in given.pop("attributes", {}).items()]
+    given["attribute"] = [assignment(name, value) for name, value in given.pop("attributes", {}).items()]
     return members(given)
 
 

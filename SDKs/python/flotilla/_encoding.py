@@ -184,6 +184,14 @@ def checked_attributes(attributes: Mapping[str, object] | None) -> Mapping[str, 
     return attributes
 
 
+def assignment(name: object, value: object) -> str:
+    """Returns `name=value` with the texts that JSON has for them. Formatting gives others for enums and times."""
+    return "=".join(
+        f"{json.loads(encode(part)) if isinstance(part, enum.Enum | datetime | time | timedelta | bytes) else part}"
+        for part in (name, value)
+    )
+
+
 def present(**members: object) -> dict[str, Any]:
     """Returns the members that are not None."""
     return {name: value for name, value in members.items() if value is not None}

@@ -1,5 +1,6 @@
 """Selecting runs for lists, counts and bulk operations."""
 
+import enum
 from datetime import UTC, datetime
 from typing import Any
 
@@ -64,3 +65,18 @@ async def test_an_unset_parameter_does_not_widen_a_bulk_request_silently(caplog:
                 await node.request("POST", cancel, {}, query={"type": "quick", name: empty})
         await node.request("POST", cancel, {}, query={"type": "quick", "idPrefix": None})
         assert "idPrefix has no value" in caplog.text
+
+
+async def test_a_filter_encodes_an_attribute_as_a_start_does_or_refuses_it() -> None:
+    region = enum.Enum("region", {"EU": "eu"}, type=str)
+    noon = datetime(2026, 5, 1, 12, tzinfo=UTC)
+    async with node_with(quick) as node:
+        await node.start(quick, attributes={"at": noon, "day": noon.date(), "region": region.EU, "size": "10"})
+        assert await node.count_runs(attributes={"at": noon, "region": region.EU, "size": 10}) == 1
+        assert await node.count_runs(attribute_prefixes={"region": region.EU}) == 1
+        assert await node.count_runs(attributes_from={"day": noon.date(), "size": 9.5}) == 1
+        for bad in (noon, ["eu"], True, float("inf")):
+            with pytest.raises(flotilla.InvalidInput, match="attributes_from"):
+                await node.count_runs(attributes_from={"at": bad})
+        with pytest.raises(flotilla.InvalidInput, match="parent"):
+            await node.count_runs(parent=await node.start(quick))
