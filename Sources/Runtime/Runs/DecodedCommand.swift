@@ -3,9 +3,9 @@ import FlotillaRaft
 import FlotillaValues
 
 /// The operations of a command. Nearly every command has one, which needs no list.
-struct DecodedCommand {
+struct DecodedCommand: ~Copyable {
     let first: WorkflowOperation?
-    private(set) var others: [WorkflowOperation] = []
+    let others: [WorkflowOperation]
     let context: ApplyContext
 
     @inline(__always)
@@ -13,8 +13,12 @@ struct DecodedCommand {
         guard command.kind == .workflow else {
             throw ApplyError(.unknownCommand, "a command for a \(command.kind) group at index \(index)")
         }
-        first = try command.operations.first.map { operation throws(ApplyError) in try WorkflowOperation(operation) }
+        let first = try command.operations.first.map { operation throws(ApplyError) in try WorkflowOperation(operation)
+        }
+        var others: [WorkflowOperation] = []
         for operation in command.operations.dropFirst() { others.append(try WorkflowOperation(operation)) }
+        self.first = first
+        self.others = others
         context = ApplyContext(
             group: group, namespace: command.namespace, ownerEpoch: command.ownerEpoch, time: time,
             featureLevel: command.featureLevel,

@@ -12,7 +12,12 @@ package struct RunMap: Sendable {
     }
 
     private var runs = BucketedMap<RunKey, Boxed<Run>>()
-    var stored = StoredRuns()
+    /// Boxed, because many calls copy the map.
+    private var storage = Boxed(StoredRuns())
+    var stored: StoredRuns {
+        _read { yield storage.value }
+        _modify { yield &storage.value }
+    }
 
     // These are the replica's own.
     private let meter = Meter()

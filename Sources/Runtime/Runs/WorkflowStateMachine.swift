@@ -96,12 +96,14 @@ public final class WorkflowStateMachine: StateMachine {
     public func apply(_ command: Command, at index: LogIndex, time: Int64) throws(ApplyError)
         -> Answer
     {
-        try apply(DecodedCommand(command, at: index, time: time, in: group), at: index)
+        let decoded = try DecodedCommand(command, at: index, time: time, in: group)
+        return try apply(decoded, at: index)
     }
 
     @inline(__always)
-    func apply(_ command: DecodedCommand, at index: LogIndex) throws(ApplyError) -> Answer {
-        let (first, others) = (command.first, command.others)
+    func apply(_ command: consuming DecodedCommand, at index: LogIndex) throws(ApplyError) -> Answer {
+        let first = command.first
+        let others = command.others
         var context = command.context
         if case .transfer(.importRun(let part))? = first { context.arrived = try state.arrival(of: part) }
         let (changesBefore, departuresBefore) = (state.changes.runs.count, state.changes.departures.count)

@@ -14,8 +14,9 @@ extension WorkflowStateMachine: PagedStateMachine {
         return try apply(decoded, at: index)
     }
 
-    private func storedRuns(neededBy command: DecodedCommand) -> [StoredRuns.Entry] {
-        var entries = command.first.map { state.storedRuns(neededBy: $0, command.context) } ?? []
+    private func storedRuns(neededBy command: borrowing DecodedCommand) -> [StoredRuns.Entry] {
+        guard let first = command.first else { return [] }
+        var entries = state.storedRuns(neededBy: first, command.context)
         for operation in command.others { entries += state.storedRuns(neededBy: operation, command.context) }
         return entries
     }

@@ -109,26 +109,6 @@ package struct BucketedMap<Key: Hashable & Comparable & Sendable, Value: Sendabl
         return members.indices.sorted { members[$0].key < members[$1].key }.map { members[$0] }
     }
 
-    /// Calls `body` with every member by ascending key, and copies none.
-    package func visitInOrder(_ body: (Key, Value) -> Void) where Key == StepKey {
-        guard count > 1 else { return visit(body) }
-        let members = members
-        // Most are of one name, so that numbers are compared and not texts.
-        var places: [ByteText: [(occurrence: UInt64, place: Int)]] = [:]
-        var start = 0
-        while start < members.count {
-            let name = members[start].key.name
-            let end = (start..<members.count).first { members[$0].key.name != name } ?? members.count
-            places[name, default: []] += (start..<end).lazy.map { (members[$0].key.occurrence, $0) }
-            start = end
-        }
-        for (_, places) in places.sorted(by: { $0.key < $1.key }) {
-            for (_, place) in places.sorted(by: { $0.occurrence < $1.occurrence }) {
-                body(members[place].key, members[place].value)
-            }
-        }
-    }
-
     /// Which bucket holds a key differs from process to process; nothing that is replicated may depend on it.
     @inlinable
     func bucket(of key: Key) -> Int {
@@ -142,8 +122,14 @@ package struct BucketedMap<Key: Hashable & Comparable & Sendable, Value: Sendabl
     @inlinable
     var roundSize: Int { 1 << (Int.bitWidth - 1 - buckets.count.leadingZeroBitCount) }
 
+    /// The array's subscript would copy each member with its value.
     @inlinable
-    func place(of key: Key) -> Int? { few.indices.first { few[$0].key == key } }
+    func place(of key: Key) -> Int? {
+        few.withUnsafeBufferPointer { few in
+            guard let members = few.baseAddress else { return nil }
+            return few.indices.first { members[$0].key == key }
+        }
+    }
 
     @inlinable
     mutating func grow() {

@@ -148,9 +148,10 @@ extension WorkflowEngine: WorkflowObserver {
         let listeners = state.withLock { state in
             state.hasListeners ? records.map { state.listener(of: $0.run) } : []
         }
+        let runs = machine.state.runs
         for (number, listener) in listeners.enumerated() {
             let (key, record) = records[number]
-            guard let listener, let run = machine.state.runs.shared(key), run.value.epoch == listener.execution.epoch
+            guard let listener, let run = runs.shared(key), run.value.epoch == listener.execution.epoch
             else { continue }
             let outcome = run.value.outcome(of: record) ?? changes.archivedOutcome(of: record, in: key)
             if let outcome { listener.didRecord(record, outcome) }

@@ -263,9 +263,12 @@ package struct EngineState {
     package mutating func listener(of key: RunKey) -> (any RunListener)? {
         if !firstRecords.isEmpty { firstRecords[key] = nil }
         guard let place = running.index(forKey: key) else { return nil }
-        if let listener = running.values[place].listener { return listener }
-        running.values[place].isOutdated = true
-        return nil
+        // Reading the entry would copy all of it.
+        func notify(_ here: inout Running) -> (any RunListener)? {
+            if here.listener == nil { here.isOutdated = true }
+            return here.listener
+        }
+        return notify(&running.values[place])
     }
 
     /// In the order of their keys, so that a simulation is repeatable.

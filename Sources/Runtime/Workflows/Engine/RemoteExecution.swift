@@ -95,10 +95,12 @@ package protocol OwnerProxy: Sendable {
 }
 
 /// Forwards a run's events to its worker. The node's `execution` runs no function, and only proposes for the worker.
-struct RemoteListener: RunListener {
+final class RemoteListener: RunListener {
     let execution: RunExecution
     let remote: any RemoteExecution
     let drainOrder = Lock(())
+
+    init(execution: RunExecution, remote: any RemoteExecution) { (self.execution, self.remote) = (execution, remote) }
 
     var isCatchingUp: Bool { false }
 

@@ -5,7 +5,7 @@ package import FlotillaValues
 
 /// Receives the events of a run that this node owns. A function that runs here listens itself, and `RemoteListener`
 /// forwards the events to a worker. Events arrive on the loop, in the order of the history.
-package protocol RunListener: Sendable {
+package protocol RunListener: AnyObject, Sendable {
     /// The execution that holds the run on this node.
     var execution: RunExecution { get }
     /// Whether the function is still replaying, or waits for its first commit.
