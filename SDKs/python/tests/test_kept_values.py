@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 import flotilla
+from flotilla import testing
 from flotilla.errors import InvalidInput, InvalidPage
 from support import node_with, redeploy, result_of, stock_node, until_waiting
 from test_workers import worker_with
@@ -141,3 +142,30 @@ async def test_a_reader_can_skip_dropped_values_and_a_browser_is_notified() -> N
             request = urllib.request.Request(f"http://{address}/v1/workflows/a/stream", headers=headers)
             with await asyncio.to_thread(urllib.request.urlopen, request) as response:
                 assert b"event: dropped\ndata: {}\n\nid: 1.4\ndata: 3\n" in response.read()
+
+
+async def test_a_history_replays_although_only_the_handler_of_a_retried_failure_wrote_a_value() -> None:
+    errors = [ValueError("down")]
+
+    @flotilla.step
+    async def call() -> None:
+        if errors:
+            raise errors.pop()
+
+    @flotilla.workflow
+    async def reporting() -> None:
+        await flotilla.checkpoint("state", "started")
+        try:
+            await call()
+        except Exception:
+            await flotilla.checkpoint("state", "failing")
+            await flotilla.checkpoint("state", "failed")
+            raise
+
+    async with node_with(reporting) as node:
+        run = await node.start(reporting)
+        with pytest.raises(flotilla.FlotillaError, match="down"):
+            await run.result()
+        await run.retry()
+        await run.result()
+        await testing.replay([reporting], await run.history())

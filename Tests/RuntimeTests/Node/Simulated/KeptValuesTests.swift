@@ -74,6 +74,7 @@ import Testing
         let hasDrained = Lock(false)
         let workflow = Workflow("draining", version: 1) { (_: Int, context: WorkflowContext) async throws -> Int in
             try await context.checkpoint("seen", 0, keepLast: 1)
+            try await context.step("commit") { _ in }
             if !hasDrained.withLock({ exchange(&$0, with: true) }) { context.execution.drain() }
             try await context.checkpoint("seen", 1, keepLast: 1)
             return 0

@@ -70,7 +70,7 @@ struct CallMatcher {
     /// The records inside a patch whose rollback an operator has accepted. No call takes them by position.
     private var replaced: Set<RecordKey> = []
     /// The times of each retried failure and of its retry.
-    private var retries: [(failedAt: Int64, retriedAt: Int64)] = []
+    private(set) var retries: [(failedAt: Int64, retriedAt: Int64)] = []
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private(set) var takenByPosition:

@@ -147,6 +147,12 @@ package struct HistoryReplay {
                 used.insert(RecordKey(.checkpoint, StepKey(name.text, number)))
             }
         }
+        // Nor for the values that the handler of a retried failure wrote.
+        let retries = CallMatcher(run).retries
+        for event in history.events
+        where retries.contains(where: { $0.failedAt < event.recordedAt && event.recordedAt < $0.retriedAt }) {
+            if case .checkpoint = event.detail { used.insert(event.record) }
+        }
         var lines: [String] = []
         var differs = false
         for event in history.events {
