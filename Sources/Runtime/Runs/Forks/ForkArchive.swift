@@ -22,7 +22,7 @@ package struct ForkArchive: Hashable, Sendable {
         }
     }
 
-    /// When the function wrote the values of one checkpoint or stream. See `Run.inheritedPositions`.
+    /// The times of the values of one checkpoint or stream. See `Run.inheritedPositions`.
     package struct Positions: Hashable, Sendable {
         /// The most of a whole fork, because they stay in its state.
         package static let countMax = 50_000
@@ -43,7 +43,7 @@ package struct ForkArchive: Hashable, Sendable {
     package var series: [Series] = []
     /// From `FeatureLevel.release4` on: the checkpoints and streams that steps have written to, which no replay repeats.
     package var values: [Series] = []
-    /// From `FeatureLevel.release4` on: the other checkpoints and streams.
+    /// From `FeatureLevel.release4` on: those that the function has written to.
     package var positions: [Positions] = []
     /// What was recorded before this time comes along.
     package var before: Int64

@@ -125,7 +125,7 @@ extension WorkflowEngine {
                     ["source": id.printable, "name": name.text.printable, "limit": "\(roomMax)"])
             }
             var left = ForkArchive.Positions.countMax
-            for (name, latest) in all where source.steps[.writer(of: name, 0)] == nil {
+            for (name, latest) in all where CheckpointWriter(name, in: source).functionWriteCount > 0 {
                 room -= name.text.utf8.count + 16
                 let times = try await positions(
                     of: CheckpointKey(run: owner, name: name), latest.count, in: source, before: found.before,

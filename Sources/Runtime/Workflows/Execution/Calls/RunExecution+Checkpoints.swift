@@ -34,7 +34,8 @@ extension RunExecution {
         let isLastJob = executor.isLastJob
         state.withLock { state in
             let isAlone =
-                isLastJob && state.scheduler.hasNothingPending && state.foreign?.function.allowsShortcut != false
+                isLastJob && state.scheduler.hasNothingPending
+                && state.foreign?.function.allowsShortcut != false
             if !StreamKey.isStream(key) { state.checkpoints.willWrite(slot.number, of: key, isAlone: isAlone) }
         }
         if bytes.count <= WriteBehind.valueBytesMax, mayWriteBehind(record),
@@ -97,10 +98,19 @@ extension RunExecution {
 
     /// Passes over the values that the handler of a retried failure has written.
     private func nextSlot(of key: ByteText) -> CheckpointWriter.Slot {
-        let earlier = state.withLock { $0.matcher.writesBeforeRetries(of: key, at: $0.scheduler.position.ofWaits) }
+        let (earlier, retriedAt) = state.withLock { state in
+            let position = state.scheduler.position.ofWaits
+            return (
+                state.matcher.writesBeforeRetries(of: key, at: position),
+                state.matcher.retries.lazy.map(\.retriedAt).filter { $0 < position }.max()
+            )
+        }
         while true {
             let slot = withWriter(of: key) { $0.claimForFunction() }
-            guard slot.number < earlier, slot.number < recorded.checkpoints[key]?.count ?? 0 else { return slot }
+            guard slot.number < earlier, slot.number < recorded.checkpoints[key]?.count ?? 0 else {
+                if let retriedAt { withWriter(of: key) { $0.skipPositions(from: slot.number, before: retriedAt) } }
+                return slot
+            }
             claim(RecordKey(.checkpoint, StepKey(key.text, slot.number)))
         }
     }
