@@ -1,5 +1,5 @@
 import FlotillaIO
-import FlotillaRaft
+package import FlotillaRaft
 
 // What groups do where disks are nearly full: they take commands that give room back, and no others.
 
@@ -21,6 +21,7 @@ extension GroupScheduler {
     /// With every tick. Nodes with a little more room than others cut their logs as well: they have the same ones.
     func lookForRoom() {
         let now = loop.now
+        measureRoom()
         if !context.shortNodes.isEmpty { seeksRoomUntil = now.advanced(by: .seconds(30)) }
         guard let end = seeksRoomUntil else { return }
         if end < now { seeksRoomUntil = nil }
@@ -31,10 +32,31 @@ extension GroupScheduler {
                 group.sweepForRoom()
             }
         }
-        if context.shortage != nil {
-            logWriter.lookAtRoom { [weak self] in self?.assumeOnLoop { $0.noteShortage() } }
+    }
+
+    /// The run store, a fetch and other programs fill the disk without a write to the log.
+    private func measureRoom() {
+        guard let due = measuresRoomAt, due <= loop.now, context.shortage != nil || logWriter.knowsRoom
+        else { return }
+        measuresRoomAt = nil
+        // Snapshots are written one at a time, and each replaces an older one.
+        var (largest, growth) = (UInt64(0), UInt64(0))
+        for group in groups.values {
+            let (last, applied) = group.assumeOnLoop { ($0.snapshots.storedBytesMax, $0.snapshots.appliedBytes) }
+            (largest, growth) = (max(largest, last), growth + applied)
+        }
+        logWriter.lookAtRoom(keeping: largest + growth) { [weak self] in
+            self?.assumeOnLoop { scheduler in
+                scheduler.measuresRoomAt = scheduler.loop.now.advanced(by: .seconds(1))
+                scheduler.noteShortage()
+            }
         }
     }
+}
+
+extension NodeCore {
+    /// The nodes whose disks are nearly full.
+    package var nodesShortOfSpace: Set<NodeID> { context.shortNodes }
 }
 
 extension RaftGroup {
@@ -56,7 +78,8 @@ extension RaftGroup {
     /// A snapshot lets the log go, however few entries it has. The next one waits for ten times as long as the last one took.
     func takeSnapshotForRoom() {
         let now = loop.now
-        guard stopReason == nil, snapshots.appliedBytes > 0, snapshots.isDueAt.map({ $0 <= now }) ?? true,
+        guard stopReason == nil, snapshots.appliedBytes > 0 || snapshots.isDueAt != nil,
+            snapshots.isDueAt.map({ $0 <= now }) ?? true,
             snapshots.isForRoomAt.map({ $0 <= now }) ?? true,
             !snapshots.isBeingTaken, transfers.fetch == nil, transfers.completion == nil, transfers.installing == nil
         else { return }

@@ -34,6 +34,8 @@ public actor GroupScheduler: LoopConfined {
     private var diskFull: GroupError? { didSet { context.setProposalRefusal(diskFull) } }
     /// See `lookForRoom`.
     var seeksRoomUntil: MonotonicTime?
+    /// When the free space is next measured. Nil during a measurement.
+    var measuresRoomAt: MonotonicTime? = MonotonicTime(nanoseconds: 0)
     var desired: [GroupID: DesiredMembers] = [:]
     var groupsByNode = GroupsByNode()
     /// Quiet groups that are to look at their leaders again, because a node may have been silent without knowing it. They wake

@@ -84,7 +84,7 @@ extension RaftGroup {
     func restoreState(_ restoration: GroupRestoration, at index: LogIndex) {
         restoration.restore(stateMachine)
         paged?.retainSnapshot(at: index)
-        snapshots.bytes = restoration.bytes
+        (snapshots.bytes, snapshots.storedBytesMax) = (restoration.bytes, restoration.bytes)
         snapshots.appliedBytes = 0
         time = restoration.time
         sessions = restoration.sessions

@@ -17,12 +17,14 @@ struct LogWriter {
     private(set) var entries: UInt64 = 0
     /// What the store said last; see `LogStore.shortage`.
     let shortage = Lock<LogError?>(nil)
+    let knowsRoom: Bool
 
     init(store: any LogStore, worker: any Worker, loop: any Loop, writesOnLoop: Bool) {
         self.writesOnLoop = writesOnLoop
         self.store = store
         self.worker = worker
         self.loop = loop
+        knowsRoom = (store as? DiskLogStore)?.knowsRoom ?? false
     }
 
     var isIdle: Bool { !isWriting && filling.isEmpty }
@@ -69,10 +71,10 @@ struct LogWriter {
     }
 
     /// Has the store look at the disk although nothing is written.
-    func lookAtRoom(then completion: @escaping @Sendable () -> Void) {
-        guard !isWriting else { return }
+    func lookAtRoom(keeping snapshotBytes: UInt64, then completion: @escaping @Sendable () -> Void) {
         worker.submit(
             { [store, shortage] in
+                (store as? DiskLogStore)?.lookAtRoom(keeping: snapshotBytes)
                 let found = store.shortage()
                 shortage.withLock { $0 = found }
             },

@@ -147,7 +147,8 @@ extension RaftGroup {
         }
         guard transfers.completion?.receive(answer, now: loop.now) == true else { return }
         let id = answer.id
-        snapshotStore.perform(on: loop) { _ throws(LogError) in
+        snapshotStore.perform(on: loop) { store throws(LogError) in
+            try store.leaveRoom(forFetched: answer.body.count)
             try companion.take(answer.body)
         } then: { outcome in
             self.assumeOnLoop { group in

@@ -7,6 +7,8 @@ struct SnapshotState {
     var newest: SnapshotMetadata?
     /// Of the newest that was taken or restored here, before compression.
     var bytes: UInt64 = 0
+    /// The size of the last one's file, or an upper estimate until it is known.
+    var storedBytesMax: UInt64 = 0
     var isBeingTaken = false
     /// Bytes of the entries that were applied since the last one was taken or restored.
     var appliedBytes: UInt64 = 0
@@ -108,7 +110,7 @@ extension RaftGroup {
     func takeSnapshot(behind index: LogIndex, _ term: Term) {
         snapshots.isBeingTaken = true
         snapshots.isDueAt = nil
-        snapshots.appliedBytes = 0
+        snapshots.storedBytesMax += exchange(&snapshots.appliedBytes, with: 0)
         let metadata = SnapshotMetadata(index: index, term: term, configuration: core.configuration)
         let id = SnapshotID(identity, metadata)
         paged?.retainSnapshot(at: index)
@@ -129,7 +131,7 @@ extension RaftGroup {
         guard stopReason == nil else { return }
         switch outcome {
         case .failure(let error) where error.code == .diskFull:
-            // Taken again behind the first entry after a while, which may have removed what there was.
+            // It is tried again after a while, when the state may be smaller or the disk emptier.
             snapshots.isDueAt = loop.now.advanced(by: Self.snapshotPause)
             return logger.warning("cannot take a snapshot of \(identity.group): \(error)", [:])
         case .failure(let error):
@@ -146,7 +148,7 @@ extension RaftGroup {
                     "compression": "\(report.compressionTime)",
                 ])
             snapshots.newest = metadata
-            snapshots.bytes = report.sizeBytes
+            (snapshots.bytes, snapshots.storedBytesMax) = (report.sizeBytes, report.storedBytes)
             // Where there is little room, members that lag get the snapshot.
             core.snapshotTaken(
                 metadata, keepingEntriesBehind: context.seeksRoom ? 0 : settings.entriesKeptBehindSnapshot)

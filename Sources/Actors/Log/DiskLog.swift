@@ -47,6 +47,8 @@ final class DiskLog {
     var nextSequence: UInt64 = 1
     /// Written since the disk's room was looked at.
     var unmeasuredBytes: UInt64 = 0
+    /// The space that the next snapshots need, besides the reserve. Nil if no node keeps it current.
+    var snapshotBytes: UInt64?
     /// The disk is nearly full.
     var shortage: LogError?
 

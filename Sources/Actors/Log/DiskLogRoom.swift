@@ -7,7 +7,13 @@ extension DiskLog {
     /// - Throws: as `write`.
     func lookAtRoom() throws(LogError) {
         guard shortage != nil || unmeasuredBytes >= growth else { return }
-        unmeasuredBytes = 0
+        // All of it may end up in a state.
+        try lookAtRoom(keeping: snapshotBytes.map { $0 + unmeasuredBytes })
+    }
+
+    /// Looks at the disk now. Only a snapshot frees space, so the next ones must fit as well as the reserve.
+    func lookAtRoom(keeping snapshotBytes: UInt64?) throws(LogError) {
+        (unmeasuredBytes, self.snapshotBytes) = (0, snapshotBytes)
         shortage = measuredShortage()
         guard shortage != nil else { return }
         do throws(LogError) {
@@ -18,14 +24,14 @@ extension DiskLog {
         shortage = measuredShortage()
     }
 
-    /// It ends once there is twice as much.
+    /// A shortage ends at twice the reserve.
     private func measuredShortage() -> LogError? {
         guard let room = files.room(at: directory) else { return nil }
-        guard room.left < (shortage == nil ? room.kept : 2 * room.kept) else { return nil }
+        guard room.left < (snapshotBytes ?? 0) + (shortage == nil ? room.kept : 2 * room.kept) else { return nil }
         return LogError(
             .diskFull,
-            "the disk of \(directory) has only \(room.left >> 20) MiB left, which are reserved for commands that free "
-                + "space: prune finished workflows, terminate others, or free disk space")
+            "the disk of \(directory) has only \(room.left >> 20) MiB left, which are reserved for a snapshot and for "
+                + "commands that free space: prune finished workflows, terminate others, or free disk space")
     }
 
     /// Without a shortage dead entries go with their segment, once all of it is dead.

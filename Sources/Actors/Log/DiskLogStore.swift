@@ -123,6 +123,14 @@ public final class DiskLogStore: LogStore {
         return found
     }
 
+    /// Whether the file system reports its free space.
+    var knowsRoom: Bool { fileSystem.room(at: directory) != nil }
+
+    /// Updates `shortage`. Blocks.
+    func lookAtRoom(keeping snapshotBytes: UInt64) {
+        try? changing { log throws(LogError) in try log.lookAtRoom(keeping: snapshotBytes) }
+    }
+
     public var lastWrite: UInt64 { durableWrites.withLock { $0 } }
 
     private func noteWrites(of log: DiskLog) { durableWrites.withLock { $0 = log.nextSequence - 1 } }

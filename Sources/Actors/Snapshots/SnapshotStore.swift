@@ -170,6 +170,12 @@ public actor SnapshotStore {
         throw FileError.noRoom("write", path)
     }
 
+    /// The same for the rows and the history of a fetched snapshot. Their store needs more room to delete them.
+    func leaveRoom(forFetched bytes: Int) throws(LogError) {
+        guard bytes > 64 << 10, let room = files.room(at: directory), room.left < room.kept else { return }
+        throw .growing(FileError.noRoom("write", directory))
+    }
+
     /// Returns a snapshot's metadata.
     /// - Throws: `missing`, `damaged`, `unknownVersion` or `ioFailed`. The store remains usable.
     public func metadata(_ id: SnapshotID) throws(LogError) -> Metadata {

@@ -170,9 +170,11 @@ package final class LeaderDuties: Sendable {
             now: core.loop.now, wallNow: wallNow, isHeld: isHeld, loadBytes: loadShare(core, isHeld: isHeld))
     }
 
-    /// A run that is loaded during a hold would stay in memory until its end.
+    /// A run that is loaded during a hold, or while most disks are full, would stay in memory until that ends.
     private func loadShare(_ core: NodeCore, isHeld: Bool) -> Int {
-        isHeld ? 0 : max(1, loadBytes / max(1, core.hosted.count - 1))
+        let short = core.nodesShortOfSpace
+        let isFull = !short.isEmpty && state.withLock { $0.members.intersection(short).count * 2 > $0.members.count }
+        return isHeld || isFull ? 0 : max(1, loadBytes / max(1, core.hosted.count - 1))
     }
 
     private func evictionDuty(in machine: WorkflowStateMachine, _ core: NodeCore) -> LeaderDuty {

@@ -45,6 +45,7 @@ extension NodeServices {
         }
         let members = answers.filter { state.nodes[$0.key] != nil || $0.key == core.node }
         var facts = FleetFacts(view: view, machines: members.compactMap(\.value.machine), queues: [])
+        facts.fullNodes = Set(core.nodesShortOfSpace.map(\.rawValue))
         facts.exclusion = core.removal.value.map { ("\(core.node)", $0) }
         let nodes = members.filter { $0.value.machine != nil || $0.value.inspections != nil }.map(\.key)
         for feature in features { await feature.addFacts(to: &facts, asking: nodes) }

@@ -28,9 +28,7 @@ public final class WorkflowStateMachine: StateMachine {
     let group: GroupID
     package let checkpoints: CheckpointJournal
     private let types: WorkflowTypeSets
-    private lazy var checkpointCompanion = CheckpointCompanion(group: group, journal: checkpoints) { [pins] in
-        pins.completeBefore
-    }
+    private lazy var checkpointCompanion = CheckpointCompanion(group: group, journal: checkpoints, pins: pins)
     let pins = RowPins()
     /// The last entry that needs `RunMap.prefetched`.
     var prefetchedThrough = LogIndex.zero

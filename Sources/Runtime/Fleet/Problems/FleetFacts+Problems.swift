@@ -22,7 +22,7 @@ extension FleetFacts {
         case .fleetHeld: hold
         case .clockSkew: machines.compactMap(Self.skewedClock)
         case .timeAhead: timeAhead
-        case .diskLow: machines.compactMap(Self.lowDisk)
+        case .diskLow: machines.compactMap(lowDisk)
         case .certificateExpiring: machines.compactMap(Self.expiringCertificate)
         case .timeZoneMissing: missingTimeZones
         case .queueWithoutWorkers: queuesWithoutWorkers
@@ -96,12 +96,12 @@ extension FleetFacts {
         }
     }
 
-    private static func lowDisk(_ machine: MachineStatus) -> FleetProblem? {
+    private func lowDisk(_ machine: MachineStatus) -> FleetProblem? {
         guard let size = machine.diskSize, let left = machine.diskLeft, size > 0 else { return nil }
         // A node that has run out of space resumes at twice its reserve.
-        let isFull = left < 2 * DiskRoom(size: size, left: left).kept
+        let isFull = left < 2 * DiskRoom(size: size, left: left).kept || fullNodes.contains(machine.node)
         let share = Double(left) / Double(size)
-        guard isFull || share < diskShareMin else { return nil }
+        guard isFull || share < Self.diskShareMin else { return nil }
         let amount = left < 10 << 30 ? "\(left >> 20) MiB" : "\(left >> 30) GiB"
         return FleetProblem(
             .diskLow, isFull ? .critical : .warning, subject: "\(machine.node)",

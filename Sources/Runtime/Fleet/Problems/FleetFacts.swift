@@ -25,6 +25,8 @@ package struct FleetFacts: Sendable {
     package var serviceProblems: [String: String]
     /// Set if the observing node is no member, so that the others do not answer it.
     package var exclusion: (node: String, reason: String)?
+    /// The nodes that reject writes for lack of space.
+    package var fullNodes: Set<UInt64> = []
 
     package init(
         view: FleetView, machines: [MachineStatus] = [], queues: [Queue] = [], serviceProblems: [String: String] = [:]

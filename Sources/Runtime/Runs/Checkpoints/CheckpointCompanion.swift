@@ -1,6 +1,6 @@
 package import FlotillaActors
 import FlotillaIO
-package import FlotillaRaft
+import FlotillaRaft
 import FlotillaValues
 
 /// Brings a member that lags the stored runs and the history of a snapshot, as far as it does not have them.
@@ -30,11 +30,10 @@ package final class CheckpointCompanion: StateCompanion {
     /// What is being asked for. Forgotten by a restart, and found again.
     private let progress = Lock<Progress?>(nil)
     private let fetch = Lock(RowFetch())
-    private let completeBefore: @Sendable () -> UInt64
+    private let pins: RowPins
 
-    /// - Parameter completeBefore: see `RowPins.completeBefore`.
-    package init(group: GroupID, journal: CheckpointJournal, completeBefore: @escaping @Sendable () -> UInt64 = { 0 }) {
-        self.completeBefore = completeBefore
+    init(group: GroupID, journal: CheckpointJournal, pins: RowPins = RowPins()) {
+        self.pins = pins
         self.group = group
         self.journal = journal
     }
@@ -85,7 +84,8 @@ package final class CheckpointCompanion: StateCompanion {
             throw LogError(.unknownVersion, "a snapshot that was fetched cannot be read: \(error)")
         }
         progress.withLock { $0 = nil }
-        fetch.withLock { $0.begin(manifest, completeBefore: completeBefore()) }
+        fetch.withLock { $0.begin(manifest, completeBefore: pins.completeBefore) }
+        try journal.removeFetchedRows(outside: manifest, of: group, sparing: pins)
         return try needs(of: state.recordedRuns)
     }
 

@@ -13,6 +13,8 @@ struct RowAccess: Sendable {
     fileprivate let unwritten = Lock<[GroupID: [UInt64: [UInt8]]]>([:])
     /// The groups whose rows were read or written.
     fileprivate let groups = Lock<Set<GroupID>>([])
+    /// The last segment that a command of each group has written to.
+    fileprivate let lastSegments = Lock<[GroupID: UInt64]>([:])
     /// How often the rows of a group were removed with its replica, under readers that may still be at work.
     fileprivate let removals = Lock<[GroupID: Int]>([:])
     /// The first failure of a read.
@@ -55,6 +57,9 @@ extension CheckpointJournal {
     }
 
     func append(_ rows: [StoredRow], of group: GroupID) {
+        if let last = rows.lazy.map({ RowManifest.place(of: $0.number).segment }).max() {
+            rowAccess.lastSegments.withLock { $0[group] = max($0[group] ?? 0, last) }
+        }
         rowAccess.unwritten.withLock { unwritten in
             for row in rows { unwritten[group, default: [:]][row.number] = row.bytes }
         }
@@ -62,10 +67,25 @@ extension CheckpointJournal {
         append([.putRows(group, rows)])
     }
 
+    /// Deletes the rows that an earlier fetch has brought and that a snapshot lacks. They may have filled the disk. Blocks.
+    func removeFetchedRows(outside manifest: RowManifest, of group: GroupID, sparing pins: RowPins) throws(LogError) {
+        guard manifest.next > 0 else { return }
+        // A command that stores runs meanwhile writes them after this.
+        try withStore { store throws(LogError) in
+            let applied = rowAccess.lastSegments.withLock { $0[group] }.map { $0 + 1 } ?? 0
+            let start = RowManifest.row(max(applied, pins.completeBefore), slot: 0)
+            let rows = manifest.garbage(since: RowManifest()).map { $0.clamped(to: start..<UInt64.max) }.filter {
+                !$0.isEmpty
+            }
+            if !rows.isEmpty, !pins.hasStopped { try store.apply([.removeRows(group, rows)]) }
+        }
+    }
+
     /// Call it after the group's replica has been removed.
     package func removeRows(of group: GroupID) {
         guard rowAccess.groups.withLock({ $0.remove(group) }) != nil else { return }
         rowAccess.removals.withLock { $0[group, default: 0] += 1 }
+        rowAccess.lastSegments.withLock { $0[group] = nil }
         append([.removeRows(group, [0..<UInt64.max])])
         tidy { store throws(LogError) in try store.sync() }
     }

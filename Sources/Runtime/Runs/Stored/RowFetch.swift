@@ -22,6 +22,8 @@ struct RowFetch {
     mutating func begin(_ manifest: RowManifest, completeBefore: UInt64) {
         (segments, self.completeBefore) = (manifest.segments.elements[...], completeBefore)
         (isRoundComplete, wanted, partial) = (false, [], [])
+        // The other rows are deleted, and a new leader may offer an older snapshot that has them.
+        for (number, slots) in verified { verified[number] = manifest.segments[number]?.live.intersection(slots) }
     }
 
     /// Finds the next rows to ask for. Call it when all earlier rows, and the history of their runs, have arrived.

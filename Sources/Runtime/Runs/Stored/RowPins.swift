@@ -36,8 +36,12 @@ final class RowPins: Sendable {
     /// The row with the manifest of the last deletion. It is written with it, so a crash leaks no rows.
     private static let sweptRow: UInt64 = 1 << RowManifest.rowBits
 
-    /// The oldest first. It is empty once the replica has stopped, because its successor may need any row.
+    /// The oldest first.
     private let held = Lock<[Held]>([])
+    private let isStopped = Lock(false)
+
+    /// Nothing may be deleted then, because the replica's successor may need any row.
+    var hasStopped: Bool { isStopped.withLock { $0 } }
 
     /// The replica has every run that a later state has in the segments before this one.
     var completeBefore: UInt64 { held.withLock { $0.last?.pin?.manifest.next ?? 0 } }
@@ -56,11 +60,14 @@ final class RowPins: Sendable {
         }
         guard let oldest, oldest.manifest.next > 0 else { return }
         oldest.journal.tidy { [self] store throws(LogError) in
-            if held.withLock({ !$0.isEmpty }) { try Self.sweep(store, upTo: oldest) }
+            if !hasStopped { try Self.sweep(store, upTo: oldest) }
         }
     }
 
-    func stop() { held.withLock { $0 = [] } }
+    func stop() {
+        isStopped.withLock { $0 = true }
+        held.withLock { $0 = [] }
+    }
 
     private static func sweep(_ store: any CheckpointStore, upTo pin: RowPin) throws(LogError) {
         var reader = ProtobufReader(try store.row(sweptRow, of: pin.group) ?? [])

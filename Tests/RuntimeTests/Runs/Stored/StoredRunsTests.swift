@@ -153,6 +153,33 @@ import Testing
         #expect(sizes.allSatisfy { $0 < 1_100_000 } && sizes.reduce(0, +) < 2_600_000)
     }
 
+    @Test(
+        "a fetch deletes the pruned rows of an earlier one, keeps the member's own, and can return to an older snapshot"
+    )
+    func abandonedFetch() throws {
+        let (source, target) = (PagedBench(), PagedBench())
+        for bench in [source, target] { try bench.fill(1...2) }
+        for number: UInt64 in 3...40 { try source.fill(number...number) }
+        let (asking, answering) = (try #require(target.machine.companion), try #require(source.machine.companion))
+        func fetch(_ snapshot: [UInt8], answers: Int) throws {
+            for _ in 0..<answers {
+                guard let question = try asking.question(for: snapshot, formatVersion: WorkflowSnapshot.formatVersion)
+                else { return }
+                try asking.take(answering.answer(to: question))
+            }
+        }
+        let (older, all, own) = (source.snapshot(), try source.backup(), try target.backup())
+        let row = RowManifest.row(5, slot: 0)
+        try fetch(older, answers: 5)
+        #expect(try target.store.row(row, of: .underTest) != nil)
+        try source.apply(.pruneFinished(keeping: WorkflowRetention(age: nil, count: 1), limit: 1_000))
+        try fetch(source.machine.snapshotView().serialize(), answers: 1)
+        #expect(try target.store.row(row, of: .underTest) == nil && target.backup() == own)
+        try fetch(older, answers: 100)
+        try target.restart(from: older)
+        #expect(try target.backup() == all)
+    }
+
     @Test("old runs are stored although new ones keep coming")
     func handWraps() throws {
         let bench = PagedBench()

@@ -1,0 +1,80 @@
+"""The runbook for a full disk, on a small tmpfs."""
+
+import base64
+import itertools
+import random
+import re
+import shutil
+import subprocess
+import urllib.error
+
+from fleet import Client, CommandTest, new_directory, serve
+from processes import Settings, eventually
+
+
+class FullDisk(CommandTest):
+    def test_a_prune_frees_it_although_the_active_runs_exceed_the_reserve(self):
+        disk = new_directory()
+        sandbox = [
+            "--die-with-parent",
+            "--dev-bind",
+            "/",
+            "/",
+            "--size",
+            str(400 << 20),
+            "--tmpfs",
+            disk,
+        ]
+        if not shutil.which("bwrap") or subprocess.run(["bwrap", *sandbox, "true"], check=False).returncode != 0:
+            self.skipTest("bubblewrap is not installed, or makes no sandbox here")
+        options = [
+            "--data",
+            disk / "data",
+            "--listen",
+            "127.0.0.1:0",
+            "--http",
+            "127.0.0.1:0",
+            "--run-cache",
+            0,
+        ]
+        process = serve(
+            self.addCleanup,
+            *sandbox,
+            Settings.executable,
+            "node",
+            "run",
+            "--id",
+            7,
+            "--bootstrap",
+            *options,
+            executable="bwrap",
+        )
+        node = Client(re.search(r" http=(\S+)", process.wait_for(r"the node has started.*\n")[0])[1])
+        self.until(lambda: node.json("status"), ready=True)
+        noise, numbers = random.Random(1), itertools.count()
+
+        def start():
+            words = [
+                "signal",
+                "emit:" + base64.b64encode(noise.randbytes(750_000)).decode(),
+            ]
+            try:
+                return node.request(
+                    "/v1/workflows",
+                    {"type": "sample_words", "id": f"r{next(numbers)}", "input": words},
+                )["id"]
+            except urllib.error.HTTPError as error:
+                self.assertIn("disk", error.read().decode())
+                return None
+
+        def start_one():
+            run_id = start()
+            assert run_id, process
+            return run_id
+
+        for _ in range(160):
+            node.request(f"/v1/workflows/{eventually(start_one)}/terminate", {})
+        waiting = list(iter(start, None))
+        self.assertEqual(node.text("workflow", "prune", "--finished"), "Removed 160 workflows.\n")
+        eventually(start_one)
+        self.assertEqual(node.json("workflow", "count")["count"], len(waiting) + 1)
