@@ -86,13 +86,13 @@ package final class RocksDBCheckpointStore: CheckpointStore {
         do throws(RocksDBError) {
             // Before the write, which may bring new rows into such a range.
             for (start, last) in emptied { try database.removeFiles(from: start, through: last, in: Self.family) }
+            // The two differ too much in size for one sample.
+            let waste = compactor.size(of: emptied) + compactor.size(of: deleted)
             try database.write(batch, isSynced: false)
+            compactor.noteDeleted(waste)
         } catch {
             throw LogError(checkpoints: path, error)
         }
-        // The two differ too much in size for one sample.
-        compactor.noteDeleted(emptied)
-        compactor.noteDeleted(deleted)
         resumeCompactor()
         for (run, series) in dropped {
             for (name, range) in series { try dropValues(range, of: CheckpointKey(run: run, name: name)) }

@@ -17,7 +17,7 @@ final class StoreCompactor: Sendable {
     /// Less waste than this, plus a fifth of the store, is not worth a compaction.
     private static let slackBytes: UInt64 = 8 << 20
     /// Each measured range can cost a read.
-    private static let samplesMax = 256
+    private static let samplesMax = 64
 
     private let work = Lock(Work())
     /// Held during a compaction.
@@ -27,21 +27,29 @@ final class StoreCompactor: Sendable {
 
     init(_ database: RocksDatabase, family: Int) { (self.database, self.family) = (database, family) }
 
-    /// Estimates the size of deleted ranges from a sample. Blocks.
-    func noteDeleted(_ ranges: [KeyRange]) {
-        guard !ranges.isEmpty else { return }
-        let step = (ranges.count - 1) / Self.samplesMax + 1
-        let bytes = stride(from: 0, to: ranges.count, by: step).reduce(0) { $0 + size(of: ranges[$1]) }
+    /// Estimates the size of ranges from a sample, before they are deleted. Blocks.
+    func size(of ranges: [KeyRange]) -> UInt64 {
+        let step = ranges.count / Self.samplesMax + 1
+        return stride(from: 0, to: ranges.count, by: step).reduce(0) { total, place in
+            // RocksDB counts the blocks whose index key is in the range, and that key can be anywhere before the next entry.
+            let next = try? database.cursor(in: family, from: ranges[place].end).next()?.key
+            return total + UInt64(step)
+                * database.size(from: ranges[place].start, before: next ?? ranges[place].end, in: family)
+        }
+    }
+
+    /// Blocks.
+    func noteDeleted(_ bytes: UInt64) {
         let waste = work.withLock { work -> UInt64? in
-            work.waste.bytes += bytes * UInt64(step)
+            work.waste.bytes += bytes
             guard work.waste.bytes - work.waste.checked > Self.slackBytes / 8 else { return nil }
             work.waste.checked = work.waste.bytes
             return work.waste.bytes
         }
-        if let waste, waste > Self.slackBytes + size(of: ([0], Array(repeating: 0xFF, count: 32))) / 5 { request() }
+        guard let waste else { return }
+        let total = database.size(from: [0], before: Array(repeating: 0xFF, count: 32), in: family)
+        if waste > Self.slackBytes + total / 5 { request() }
     }
-
-    private func size(of range: KeyRange) -> UInt64 { database.size(from: range.start, before: range.end, in: family) }
 
     func request() { work.withLock { $0.isDue = true } }
 
@@ -53,7 +61,10 @@ final class StoreCompactor: Sendable {
         }
         guard mustStart else { return }
         let hasStarted = runOnNewThread(name: "flotilla-tidy") { [self] in
-            running.withLock { _ in while takeTurn() { database.compact(family) } }
+            running.withLock { _ in
+                // A pass does not reach a level that RocksDB adds meanwhile. Otherwise the second has little to do.
+                while takeTurn() { for _ in 0..<2 { database.compact(family) } }
+            }
         }
         if !hasStarted { work.withLock { $0.isRunning = false } }
     }
