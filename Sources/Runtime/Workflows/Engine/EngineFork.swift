@@ -126,6 +126,10 @@ extension WorkflowEngine {
             }
             var left = ForkArchive.Positions.countMax
             for (name, latest) in all where CheckpointWriter(name, in: source).functionWriteCount > 0 {
+                // Without the values of the steps, the fork numbers its writes differently.
+                if source.steps[.writer(of: name, 0)] != nil, !found.values.contains(where: { $0.name == name }) {
+                    continue
+                }
                 room -= name.text.utf8.count + 16
                 let times = try await positions(
                     of: CheckpointKey(run: owner, name: name), latest.count, in: source, before: found.before,
