@@ -41,7 +41,7 @@ extension GroupScheduler {
         measuresRoomAt = nil
         // Snapshots are written one at a time, and each replaces an older one.
         var (largest, growth) = (UInt64(0), UInt64(0))
-        for group in groups.values {
+        for group in groups.values where group.assumeOnLoop({ $0.stopReason == nil }) {
             let (last, applied) = group.assumeOnLoop { ($0.snapshots.storedBytesMax, $0.snapshots.appliedBytes) }
             (largest, growth) = (max(largest, last), growth + applied)
         }
@@ -96,5 +96,17 @@ extension RaftGroup {
         snapshots.isSweepDueAt = loop.now.advanced(by: .seconds(3))
         paged.releaseSnapshots(before: snapshots.named)
         paged.freeDiskSpace()
+        // The size of a restored snapshot is known only before compression, which could prolong the shortage forever.
+        guard let id = snapshots.newest.map({ SnapshotID(identity, $0) }) else { return }
+        snapshotStore.perform(on: loop) { store throws(LogError) in
+            try store.metadata(id).storedBytes
+        } then: { outcome in
+            self.assumeOnLoop { group in
+                guard case .success(let bytes) = outcome, group.snapshots.newest?.index == id.index,
+                    !group.snapshots.isBeingTaken, group.snapshots.isDueAt == nil
+                else { return }
+                group.snapshots.storedBytesMax = bytes
+            }
+        }
     }
 }

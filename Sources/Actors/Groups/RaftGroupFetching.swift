@@ -32,8 +32,14 @@ extension RaftGroup {
             id: id, offer: offer, pieceBytes: settings.snapshotFiles.pieceBytes, message: message,
             sources: sources(of: metadata, node), now: loop.now)
         if let bytes = offer.bytes { return take(bytes, metadata) }
-        snapshotStore.perform(on: loop) { store throws(LogError) in
-            try store.beginFetch(id, offer)
+        snapshotStore.perform(on: loop) { [commit = core.commitIndex] store throws(LogError) in
+            // These were fetched, and replaced before their rows had arrived.
+            for unused in store.complete.sorted()
+            where unused.isOlder(than: id) && unused.incarnation == id.incarnation && unused.index > commit {
+                store.forget(unused)
+                try? store.files.remove(store.path(unused))
+            }
+            return try store.beginFetch(id, offer)
         } then: { outcome in
             self.assumeOnLoop { $0.fetchIsPrepared(id, outcome) }
         }

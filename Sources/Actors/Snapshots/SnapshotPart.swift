@@ -112,6 +112,10 @@ extension SnapshotStore {
             chunk.pieces.reduce(0, { $0 + $1.count }) == part.header.range(of: number).count,
             id.checksum(ofChunk: number, chunk.pieces) == chunk.checksum
         else { return false }
+        // The node needs some space to restart, and to delete what an earlier fetch has brought.
+        if let room = files.room(at: directory), room.left < room.kept / 4 {
+            throw .growing(FileError.noRoom("write", part.path))
+        }
         // One owner: the records are not copied for a chunk.
         parts[id.group] = nil
         let result = Result { () throws(FileError) in

@@ -172,7 +172,9 @@ public actor SnapshotStore {
 
     /// The same for the rows and the history of a fetched snapshot. Their store needs more room to delete them.
     func leaveRoom(forFetched bytes: Int) throws(LogError) {
-        guard bytes > 64 << 10, let room = files.room(at: directory), room.left < room.kept else { return }
+        guard bytes > 64 << 10, let room = files.room(at: directory), room.left < min(room.kept, 24 << 20) else {
+            return
+        }
         throw .growing(FileError.noRoom("write", directory))
     }
 
