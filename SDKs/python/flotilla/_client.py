@@ -11,7 +11,7 @@ from uuid import UUID
 
 from . import _failures
 from ._decoding import decoder, parse
-from ._encoding import assignment, checked_attributes, encode, present
+from ._encoding import assignment, checked_attributes, encode, present, warn
 from ._fleet import FleetRequests
 from ._messages import Signal
 from ._objects import Method, Object, identify_method, method_codec
@@ -168,11 +168,28 @@ class Client(FleetRequests):
 
     def list_runs(self, *, newest_first: bool = False, **filter: Unpack[RunFilter]) -> AsyncIterator[Document]:
         """Yields the runs that match a filter."""
-        return self._pages("/v1/workflows", "workflows", _query(filter) | {"order": "newest" if newest_first else None})
+        query = _query(filter) | {"order": "newest" if newest_first else None}
+
+        async def runs() -> AsyncIterator[Document]:
+            async for run in self._pages("/v1/workflows", "workflows", await self._as_stored(query, filter)):
+                yield run
+
+        return runs()
+
+    async def _as_stored(self, query: Document, filter: RunFilter) -> Document:
+        """Prefers formatted values if runs have them, because programs for version 0.2.0 filter by that text."""
+        formatted = [f"{name}={value}" for name, value in filter.get("attributes", {}).items()]
+        if formatted == query["attribute"]:
+            return query
+        former = query | {"attribute": formatted}
+        async for _ in self._pages("/v1/workflows", "workflows", former):
+            warn("an attribute filter matches only the runs that stored str(value); pass a str to choose the text")
+            return former
+        return query
 
     async def count_runs(self, **filter: Unpack[RunFilter]) -> int:
         """Counts the runs that match a filter."""
-        counts = await self.request("GET", "/v1/workflow-count", query=_query(filter))
+        counts = await self.request("GET", "/v1/workflow-count", query=await self._as_stored(_query(filter), filter))
         if counts.get("unavailable"):
             raise Unavailable(f"the count would be incomplete: {'; '.join(counts['unavailable'])}")
         return int(counts["count"])
