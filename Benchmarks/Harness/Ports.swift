@@ -11,7 +11,8 @@ enum Ports {
 
     /// - Returns: `count` different ports that nobody listened on a moment ago. Someone else may still be faster.
     static func free(_ count: Int) throws(BenchError) -> [UInt16] {
-        let end = ephemeralStart() ?? 32_768
+        // The conformance suite may run at the same time, and takes the ports from 24,000 on.
+        let end = min(ephemeralStart() ?? .max, 24_000)
         var found: Set<UInt16> = []
         for _ in 0..<10_000 where found.count < count {
             let port = UInt16.random(in: 10_000..<max(10_001, end))

@@ -5,6 +5,7 @@ import flotilla.ClientBuilder;
 import flotilla.Node;
 import flotilla.WorkflowWorker;
 import java.util.Arrays;
+import java.util.concurrent.CompletableFuture;
 
 /** The Java program of the conformance suite. See Tests/Conformance/README.md. */
 public final class Main {
@@ -13,16 +14,21 @@ public final class Main {
     /** Runs a node or a worker until SIGTERM. */
     public static void main(String[] words) {
         System.setProperty("java.util.logging.SimpleFormatter.format", "%4$s %5$s%6$s%n");
-        Client client = words[0].equals("node")
-                ? configure(Node.builder(), words).add(Messages.BEACON).open()
-                : configure(WorkflowWorker.builder(), words).open();
-        // The JVM's own status after SIGTERM is 143, and the driver expects 0.
-        Thread exit = new Thread(() -> {
-            client.close();
+        var opened = new CompletableFuture<Client>();
+        // The JVM's own status after SIGTERM is 143, and the driver expects 0. A node serves before open() returns.
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+            opened.join().close();
             Runtime.getRuntime().halt(0);
-        });
-        Runtime.getRuntime().addShutdownHook(exit);
-        if (client.whenClosed().handle((done, error) -> error).join() != null) Runtime.getRuntime().halt(1);
+        }));
+        try {
+            opened.complete(words[0].equals("node")
+                    ? configure(Node.builder(), words).add(Messages.BEACON).open()
+                    : configure(WorkflowWorker.builder(), words).open());
+            opened.join().whenClosed().join();
+        } catch (RuntimeException | Error e) {
+            e.printStackTrace();
+            Runtime.getRuntime().halt(1);
+        }
     }
 
     private static <B extends ClientBuilder<B>> B configure(B builder, String[] words) {

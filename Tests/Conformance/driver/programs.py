@@ -9,6 +9,7 @@ import socket
 import subprocess
 import threading
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 from .api import PATIENCE, Failure, send, wait_for
@@ -70,7 +71,8 @@ is_closing = threading.Event()
 def free_port() -> int:
     """Returns an unused port below the ephemeral range, so that no connection takes it while its node is down."""
     while True:
-        port = random.randrange(15_000, 32_000)
+        # The benchmark harness may run at the same time, and takes the ports below these.
+        port = random.randrange(24_000, 32_000)
         with _lock, socket.socket() as probe:
             if port in _taken_ports:
                 continue
@@ -96,10 +98,11 @@ class Process:
 
     def __init__(self, program: Program, role: str, settings: list[str], folder: Path, **variables: str) -> None:
         self.language = program.language
+        self._log = folder / "log"
         environment = {name: value for name, value in os.environ.items() if not name.startswith("FLOTILLA_")}
         environment |= program.environment | {"FLOTILLA_LEDGER": str(folder / "ledger")}
         environment |= {f"FLOTILLA_CONFORMANCE_{name}": value for name, value in variables.items()}
-        with _lock, (folder / "log").open("ab") as log:
+        with _lock, self._log.open("ab") as log:
             if is_closing.is_set():
                 raise Failure("interrupted")
             self._child = subprocess.Popen(
@@ -113,10 +116,17 @@ class Process:
             _processes.add(self)
         self.pid = self._child.pid
 
+    def _failure(self, what: str) -> Failure:
+        """Quotes the end of the log, which CI does not keep."""
+        lines = self._log.read_text(errors="replace").splitlines()
+        # Only the first frame of each Java stack trace is kept.
+        kept = [line[:300] for before, line in pairwise(["", *lines]) if not before[:1] == line[:1] == "\t"]
+        return Failure("\n  ".join([f"the {self.language} program {what}; its log ends with:", *kept[-6:]]))
+
     def check(self) -> None:
         """Fails if the process has ended."""
         if (status := self._child.poll()) is not None:
-            raise Failure(f"the {self.language} program has ended with status {status}")
+            raise self._failure(f"has ended with status {status}")
 
     def wait_until_ready(self, port: int) -> None:
         """Waits until the node at the HTTP port serves requests."""
@@ -142,9 +152,9 @@ class Process:
         try:
             status = self._child.wait(PATIENCE)
         except subprocess.TimeoutExpired:
-            raise Failure(f"the {self.language} program did not stop on SIGTERM") from None
+            raise self._failure("did not stop on SIGTERM") from None
         if status != 0:
-            raise Failure(f"the {self.language} program ended with status {status} on SIGTERM")
+            raise self._failure(f"ended with status {status} on SIGTERM")
 
     def close(self) -> None:
         """Ends the process and its children, if they are still running."""
