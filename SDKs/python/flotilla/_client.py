@@ -1,6 +1,7 @@
 """Starts and finds runs, completes awakeables and calls objects."""
 
 import functools
+import itertools
 import math
 from collections.abc import AsyncIterator, Iterable, Mapping
 from datetime import date, datetime
@@ -11,7 +12,7 @@ from uuid import UUID
 
 from . import _failures
 from ._decoding import decoder, parse
-from ._encoding import assignment, checked_attributes, encode, present, warn
+from ._encoding import assignment, checked_attributes, encode, present
 from ._fleet import FleetRequests
 from ._messages import Signal
 from ._objects import Method, Object, identify_method, method_codec
@@ -90,7 +91,8 @@ def _comparison(keyword: str, name: str, value: object) -> str:
     return assignment(name, value)
 
 
-def _query(filter: RunFilter) -> Document:
+def _queries(filter: RunFilter) -> list[Document]:
+    """Returns a query for each text that the attributes may have. No run matches two of them."""
     given: Document = {"internal": False, **filter}
     for keyword in ("finished_from", "finished_before", "parent", "queue_key", *_COMPARISONS):
         if keyword in given and not given[keyword]:
@@ -102,8 +104,17 @@ def _query(filter: RunFilter) -> Document:
         given[parameter] = [_comparison(keyword, *entry) for entry in given.pop(keyword, {}).items()]
     if "workflow" in given:
         given["type"] = identify(given.pop("workflow"), None)[0]
-    given["attribute"] = [assignment(name, value) for name, value in given.pop("attributes", {}).items()]
-    return members(given)
+    # Programs for version 0.2.0 store str(value), and filter by the value.
+    texts = [sorted({assignment(name, value), f"{name}={value}"}) for name, value in given.pop("attributes", {}).items()]
+    return [members(given | {"attribute": list(choice)}) for choice in itertools.product(*texts)]
+
+
+async def _merged(lists: list[AsyncIterator[Document]], newest_first: bool) -> AsyncIterator[Document]:
+    heads = {runs: await anext(runs, None) for runs in lists}
+    while left := [(runs, run) for runs, run in heads.items() if run]:
+        runs, run = (max if newest_first else min)(left, key=lambda head: datetime.fromisoformat(head[1]["startedAt"]))
+        yield run
+        heads[runs] = await anext(runs, None)
 
 
 class Client(FleetRequests):
@@ -168,31 +179,19 @@ class Client(FleetRequests):
 
     def list_runs(self, *, newest_first: bool = False, **filter: Unpack[RunFilter]) -> AsyncIterator[Document]:
         """Yields the runs that match a filter."""
-        query = _query(filter) | {"order": "newest" if newest_first else None}
-
-        async def runs() -> AsyncIterator[Document]:
-            async for run in self._pages("/v1/workflows", "workflows", await self._as_stored(query, filter)):
-                yield run
-
-        return runs()
-
-    async def _as_stored(self, query: Document, filter: RunFilter) -> Document:
-        """Prefers formatted values if runs have them, because programs for version 0.2.0 filter by that text."""
-        formatted = [f"{name}={value}" for name, value in filter.get("attributes", {}).items()]
-        if formatted == query["attribute"]:
-            return query
-        former = query | {"attribute": formatted}
-        async for _ in self._pages("/v1/workflows", "workflows", former):
-            warn("an attribute filter matches only the runs that stored str(value); pass a str to choose the text")
-            return former
-        return query
+        order = {"order": "newest" if newest_first else None}
+        lists = [self._pages("/v1/workflows", "workflows", query | order) for query in _queries(filter)]
+        return lists[0] if len(lists) == 1 else _merged(lists, newest_first)
 
     async def count_runs(self, **filter: Unpack[RunFilter]) -> int:
         """Counts the runs that match a filter."""
-        counts = await self.request("GET", "/v1/workflow-count", query=await self._as_stored(_query(filter), filter))
-        if counts.get("unavailable"):
-            raise Unavailable(f"the count would be incomplete: {'; '.join(counts['unavailable'])}")
-        return int(counts["count"])
+        total = 0
+        for query in _queries(filter):
+            counts = await self.request("GET", "/v1/workflow-count", query=query)
+            if counts.get("unavailable"):
+                raise Unavailable(f"the count would be incomplete: {'; '.join(counts['unavailable'])}")
+            total += int(counts["count"])
+        return total
 
     async def resolve(self, token: str, value: object) -> None:
         """Completes an awakeable with a value."""

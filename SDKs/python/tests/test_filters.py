@@ -82,10 +82,12 @@ async def test_a_filter_encodes_an_attribute_as_a_start_does_or_refuses_it() -> 
             await node.count_runs(parent=await node.start(quick))
 
 
-async def test_a_filter_finds_an_attribute_that_was_stored_as_formatted_text(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_filter_finds_an_attribute_whether_or_not_it_was_stored_as_formatted_text() -> None:
     noon = datetime(2026, 5, 1, 12, tzinfo=UTC)
     async with node_with(quick) as node:
-        await node.start(quick, id="a", attributes={"at": str(noon)})
-        assert await node.count_runs(attributes={"at": noon}) == 1
-        assert [run["id"] async for run in node.list_runs(attributes={"at": noon})] == ["a"]
-        assert "pass a str" in caplog.text
+        for id, value in {"a": str(noon), "b": noon, "c": str(noon), "d": "later"}.items():
+            await node.start(quick, id=id, attributes={"at": value})
+        assert await node.count_runs(attributes={"at": noon}) == 3
+        assert await node.count_runs(attributes={"at": str(noon)}) == 2
+        assert [run["id"] async for run in node.list_runs(attributes={"at": noon})] == ["a", "b", "c"]
+        assert [run["id"] async for run in node.list_runs(attributes={"at": noon}, newest_first=True)] == ["c", "b", "a"]
