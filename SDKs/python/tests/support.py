@@ -30,6 +30,16 @@ async def node_with(*definitions: Any, **settings: Any) -> AsyncIterator[flotill
         yield node
 
 
+@contextlib.asynccontextmanager
+async def node_and_worker_with(*definitions: Any) -> AsyncIterator[flotilla.Node]:
+    """Opens a node whose workflows run on a workflow worker."""
+    async with (
+        node_with(*definitions, http="127.0.0.1:0", workflows_on="code") as node,
+        flotilla.WorkflowWorker(definitions, join=node.http_address, queue="code"),
+    ):
+        yield node
+
+
 async def result_of(workflow: flotilla.Workflow[Any, T], input: object = None, **settings: Any) -> T:
     """Runs a workflow, and checks that its history replays."""
     async with node_with(workflow, **settings) as node:

@@ -5,13 +5,14 @@ import asyncio
 import pytest
 
 import flotilla
-from support import node_with
+from support import node_and_worker_with, node_with
 
 pytestmark = pytest.mark.flotilla
 
 
 @pytest.mark.parametrize("step_emits", [False, True])
-async def test_a_race_of_writes_keeps_its_order_after_a_retry(step_emits: bool) -> None:
+@pytest.mark.parametrize("place", [node_with, node_and_worker_with])
+async def test_a_race_of_writes_keeps_its_order_after_a_retry(place, step_emits: bool) -> None:
     errors = [ValueError("down")]
 
     @flotilla.step
@@ -23,6 +24,10 @@ async def test_a_race_of_writes_keeps_its_order_after_a_retry(step_emits: bool) 
     async def pay() -> None:
         if step_emits:
             await flotilla.emit("paying")
+
+    @flotilla.step
+    async def ship() -> None:
+        pass
 
     @flotilla.workflow
     async def racing() -> list[str]:
@@ -46,12 +51,17 @@ async def test_a_race_of_writes_keeps_its_order_after_a_retry(step_emits: bool) 
 
         await asyncio.gather(sleep(), emit())
         await pay()
+        await asyncio.gather(sleep(), emit())
+        await ship()
         return order
 
-    async with node_with(racing) as node:
+    async with place(racing) as node:
         run = await node.start(racing)
         with pytest.raises(flotilla.FlotillaError, match="down"):
             await run.result()
         await run.retry()
         order = await run.result()
-        assert await (await run.fork("pay")).result() == order
+        fork = await run.fork("pay")
+        forked = await fork.result()
+        assert forked[:15] == order[:15]
+        assert await (await fork.fork("ship")).result() == forked

@@ -151,7 +151,7 @@ extension StepKey {
     package var isReplayState: Bool {
         guard InnerKey.isInner(self) else { return false }
         return self == .fingerprintSalt || name.text.utf8.starts(with: Self.fixedPrefix.utf8) || self == .ignoredInput
-            || self == .joiningSagas || name.text.utf8.starts(with: Self.positionsPrefix.utf8)
+            || self == .joiningSagas || isWritePositions
             || self == Run.baselineKey || name == Run.droppedRecordsName
             || name.text.utf8.starts(with: Self.parentPrefix.utf8) || ReplayMarker(self) != nil
     }

@@ -98,7 +98,7 @@ extension ForkRun: ReplicatedOperation {
         var run = source.forked(before: moment, with: start, sequence: state.startCount, at: context.time)
         if context.featureLevel >= FeatureLevel.release4 {
             run.inheritReplayState(of: source, before: moment)
-            if let archive { run.inheritPositions(archive, before: moment, context) }
+            run.inheritPositions(archive, before: moment, context)
             run.inheritChildren(of: source, origin.source, before: moment, context)
             if let messages = source.messages, case let lastStepAt = run.lastEffectAt {
                 let startedAt =

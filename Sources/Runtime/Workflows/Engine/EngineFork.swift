@@ -132,7 +132,7 @@ extension WorkflowEngine {
                 }
                 room -= name.text.utf8.count + 16
                 let times = try await positions(
-                    of: CheckpointKey(run: owner, name: name), latest.count, in: source, before: found.before,
+                    of: CheckpointKey(run: owner, name: name), latest.count, before: found.before,
                     limit: max(0, min(left, room / 10)))
                 if room >= 0 { found.positions.append(ForkArchive.Positions(name: name, times: times)) }
                 (left, room) = (left - times.count, room - 10 * times.count)
@@ -141,11 +141,11 @@ extension WorkflowEngine {
         }
     }
 
-    /// The times of a series' values before a moment. A source that is a fork itself has inherited the first ones.
+    /// The times of a series' values before a moment.
     private func positions(
-        of series: CheckpointKey, _ count: UInt64, in source: Run, before moment: Int64, limit: Int
+        of series: CheckpointKey, _ count: UInt64, before moment: Int64, limit: Int
     ) async throws -> [Int64] {
-        var (times, isWhole) = (source.inheritedPositions(of: series.name), true)
+        var (times, isWhole) = ([Int64](), true)
         do {
             while times.count < count, times.count <= limit, times.last ?? .min < moment {
                 times += try await environment.checkpoints.page(

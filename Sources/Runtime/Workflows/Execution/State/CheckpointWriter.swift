@@ -21,7 +21,7 @@ struct CheckpointWriter {
 
     private let name: ByteText
     private let recordedCount: UInt64
-    private var inherited: [Int64]
+    private var inherited: [[Int64]]
     /// The recorded numbers that steps wrote, in order.
     private(set) var writtenBySteps: ArraySlice<Range<UInt64>> = []
     private var markerCount: UInt64 = 0
@@ -53,12 +53,14 @@ struct CheckpointWriter {
     var functionWriteCount: UInt64 { writtenBySteps.reduce(recordedCount) { $0 - UInt64($1.count) } }
 
     /// See `Run.inheritedPositions`.
-    func inheritedPosition(of number: UInt64) -> Int64? { number < inherited.count ? inherited[Int(number)] : nil }
+    func inheritedPosition(of number: UInt64) -> Int64? { inherited.first { number < $0.count }?[Int(number)] }
 
     /// A fork does not repeat the writes of a retried failure's handler, so the later positions move up.
     mutating func skipPositions(from number: UInt64, before time: Int64) {
-        let skipped = inherited.dropFirst(Int(clamping: number)).prefix { $0 < time }.indices
-        if !skipped.isEmpty { inherited.removeSubrange(skipped) }
+        for ancestor in inherited.indices {
+            let skipped = inherited[ancestor].dropFirst(Int(clamping: number)).prefix { $0 < time }.indices
+            if !skipped.isEmpty { inherited[ancestor].removeSubrange(skipped) }
+        }
     }
 
     mutating func claimForFunction() -> Slot {
