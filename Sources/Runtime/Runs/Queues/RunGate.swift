@@ -239,6 +239,8 @@ extension WorkflowInfo {
 }
 
 extension RunGate {
-    /// Stands for the gate of a run on a worker, which only needs to know that the run may have waited.
-    package static let passed = RunGate(queue: "", key: "", phase: .admitted)
+    /// Stands for the gate of a run on a worker, which only needs to know that the run may have waited, and may time out.
+    package static func passed(hasTimeout: Bool) -> RunGate {
+        RunGate(queue: "", key: "", timeout: hasTimeout ? .max : 0, phase: .admitted)
+    }
 }

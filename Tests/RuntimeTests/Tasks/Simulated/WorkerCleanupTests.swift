@@ -36,4 +36,27 @@ struct WorkerCleanupTests {
             }
         }
     }
+
+    @Test("a shielded child continues with the cleanup that the end of the grace period has cut off")
+    func shieldedChild() async throws {
+        let refund = Workflow<Int, Int>("refund", version: 1) { _, context in
+            try await context.sleep(for: .seconds(40))
+            return 7
+        }
+        let payment = Workflow<Int, Int>("payment", version: 1) { _, context in
+            try await context.shielded { try await context.child(refund, id: "c", input: 0).result() }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: []) { simulation in
+            try await SimulatedBodyWorkers().run(["v"], [payment, refund], loss: 0, in: simulation) {
+                let node = try simulation.node(1)
+                await simulation.advance(by: .seconds(2))
+                let options = StartOptions(timeout: .seconds(5), gracePeriod: .seconds(20))
+                try await node.start(payment, id: "r", input: 0, options: options)
+                await simulation.advance(by: .seconds(60))
+                try await node.control("r", .resume)
+                await simulation.advance(by: .seconds(4))
+                #expect(try await node.result(of: "r", as: Int.self) == 7)
+            }
+        }
+    }
 }

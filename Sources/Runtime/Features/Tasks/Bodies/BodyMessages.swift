@@ -62,6 +62,8 @@ struct BodyTerms: Codable, Sendable {
     var isReferral: Bool?
     /// Whether the run has a `RunGate`, which `run` omits. Nil from older nodes.
     var hasStartOptions: Bool?
+    /// Whether that gate has a timeout. Nil from older nodes.
+    var hasTimeout: Bool?
     var wantsSpans: Bool
     /// The build that the run is pinned to.
     var build: String?
@@ -80,7 +82,7 @@ struct BodyTerms: Codable, Sendable {
         tokenOffset = environment.context.tokenOffset
         isDraining =
             run.status == .paused || run.hasOutdatedExecution || environment.context.isFleetHeld.withLock { $0 }
-        hasStartOptions = run.gate != nil
+        (hasStartOptions, hasTimeout) = (run.gate != nil, run.hasTimeout)
         wantsSpans = environment.context.spans != nil
     }
 

@@ -15,7 +15,7 @@ final class WorkerExecution: Sendable {
 
     init(_ terms: BodyTerms, _ code: BodyWorker) throws {
         var lent = try terms.run.run
-        if terms.hasStartOptions == true { lent.run.gate = .passed }
+        if terms.hasStartOptions == true { lent.run.gate = .passed(hasTimeout: terms.hasTimeout == true) }
         guard let definition = code.definitions[lent.run.type] else {
             throw WorkflowError(.unknownWorkflow, "this worker does not have \(lent.run.type)")
         }
