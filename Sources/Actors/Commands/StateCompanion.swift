@@ -12,5 +12,6 @@ public protocol StateCompanion: AnyObject, Sendable {
     /// - Returns: a part of the requested data, of at most about one megabyte.
     func answer(to question: [UInt8]) throws(LogError) -> [UInt8]
     /// Stores the answer to the last request.
+    /// - Throws: `missing` if the answer is corrupt, so that another member is asked.
     func take(_ answer: [UInt8]) throws(LogError)
 }

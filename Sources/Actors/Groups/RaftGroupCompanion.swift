@@ -155,10 +155,20 @@ extension RaftGroup {
                 guard group.stopReason == nil, group.transfers.completion?.id == id else { return }
                 switch outcome {
                 case .success: group.askForCompanion()
+                case .failure(let error) where error.code == .missing: group.askAnother(than: node, after: error)
                 case .failure(let error): group.companionFailed(error)
                 }
             }
         }
+    }
+
+    /// A peer's damage must not stop this replica too.
+    private func askAnother(than node: NodeID, after error: LogError) {
+        logger.warning("\(identity.group): \(node) has sent corrupt data", ["reason": error.message])
+        transfers.completion?.passOver(node)
+        if transfers.completion?.lacking.insert(node).inserted == true { return askForCompanion() }
+        // The leader offers the snapshot again.
+        transfers.completion = nil
     }
 
     /// It was announced again: perhaps nothing of what was asked arrived.

@@ -127,6 +127,10 @@ package final class CheckpointCompanion: StateCompanion {
                 }
             }
         } catch {
+            if error.code == .invalidValue {
+                fetch.withLock { $0.restartRow() }
+                throw LogError(.missing, "\(error)")
+            }
             throw LogError(.damaged, "an answer about checkpoints cannot be decoded (\(error))")
         }
         try journal.withStore { [records] store throws(LogError) in try store.apply(records) }

@@ -82,6 +82,9 @@ struct RowFetch {
         return writer.bytes
     }
 
+    /// Discards the pieces of an incomplete row.
+    mutating func restartRow() { partial = [] }
+
     /// - Returns: the row that a piece of an answer completes.
     mutating func take(from reader: inout ProtobufReader) throws(WireError) -> StoredRow? {
         var (number, offset, bytes, isLast) = (UInt64(0), UInt64(0), [UInt8](), false)

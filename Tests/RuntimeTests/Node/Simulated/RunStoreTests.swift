@@ -160,8 +160,10 @@ import Testing
         }
     }
 
-    @Test("a leader with a lost row reports it, blocks no new member, and loses its runs once its replica stops")
-    func lostRow() async throws {
+    @Test(
+        "a leader with a lost row reports it, blocks no new member, and loses its runs once its replica stops",
+        arguments: [false, true])
+    func lostRow(isOverwritten: Bool) async throws {
         try await withSimulation(seed: 1, workflows: [waiting], configure: Self.configure) { simulation in
             for input in 0..<10 { try await simulation.submit(waiting, id: "r\(input)", input: input) }
             try await until(10, areStoredIn: simulation)
@@ -172,6 +174,7 @@ import Testing
                     let row = machine.state.runs.stored[RunKey("default", "r1")]?.row
                 else { return }
                 machine.checkpoints.append([.removeRows(.common, [row..<row + 1])])
+                if isOverwritten { machine.checkpoints.append([StoredRow(number: row, bytes: [1])], of: .common) }
             }
             await simulation.advance(by: .seconds(1))
             #expect(try await damaged.describe("r1").input == [49])
