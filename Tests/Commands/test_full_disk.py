@@ -1,7 +1,6 @@
 """The runbook for a full disk, on a small tmpfs."""
 
 import base64
-import itertools
 import random
 import re
 import shutil
@@ -51,21 +50,19 @@ class FullDisk(CommandTest):
         )
         node = Client(re.search(r" http=(\S+)", process.wait_for(r"the node has started.*\n")[0])[1])
         self.until(lambda: node.json("status"), ready=True)
-        noise, numbers = random.Random(1), itertools.count()
+        started = []
 
         def start():
-            words = [
-                "signal",
-                "emit:" + base64.b64encode(noise.randbytes(750_000)).decode(),
-            ]
+            # A failed request may have taken effect, so its repetition has the same ID and input.
+            noise = random.Random(len(started)).randbytes(750_000)
+            words = ["signal", "emit:" + base64.b64encode(noise).decode()]
+            body = {"type": "sample_words", "id": f"r{len(started)}", "input": words}
             try:
-                return node.request(
-                    "/v1/workflows",
-                    {"type": "sample_words", "id": f"r{next(numbers)}", "input": words},
-                )["id"]
+                started.append(node.request("/v1/workflows", body)["id"])
             except urllib.error.HTTPError as error:
                 self.assertIn("disk", error.read().decode())
                 return None
+            return started[-1]
 
         def start_one():
             run_id = start()
@@ -74,7 +71,7 @@ class FullDisk(CommandTest):
 
         for _ in range(160):
             node.request(f"/v1/workflows/{eventually(start_one)}/terminate", {})
-        waiting = list(iter(start, None))
+        waiting = list(iter(lambda: eventually(start), None))
         self.assertEqual(node.text("workflow", "prune", "--finished"), "Removed 160 workflows.\n")
         eventually(start_one)
         self.assertEqual(node.json("workflow", "count")["count"], len(waiting) + 1)

@@ -59,15 +59,22 @@ extension NodeCore {
     package var nodesShortOfSpace: Set<NodeID> { context.shortNodes }
 }
 
+extension Configuration {
+    /// The voters on some nodes, if the other voters are no majority.
+    package func votersDenyingMajority(among nodes: Set<NodeID>) -> [NodeID]? {
+        guard !nodes.isEmpty else { return nil }
+        let found = voters.compactMap { node(of: $0) }.filter { nodes.contains($0) }
+        return voters.count - found.count <= voters.count / 2 ? found : nil
+    }
+}
+
 extension RaftGroup {
     /// Why a command is not taken although it could be written.
     func shortage(for proposal: GroupInbox.Proposal) -> GroupError? {
         let short = context.shortNodes
         guard !short.isEmpty, !proposal.operations.allSatisfy({ stateMachine.givesRoom($0) }) else { return nil }
         if let shortage = context.shortage { return shortage }
-        let voters = core.configuration.voters.compactMap { core.configuration.node(of: $0) }
-        let full = voters.filter { short.contains($0) }
-        guard voters.count - full.count <= voters.count / 2 else { return nil }
+        guard let full = core.configuration.votersDenyingMajority(among: short) else { return nil }
         return GroupError(
             .diskFull,
             "the disks of \(full.map { "\($0)" }.joined(separator: " and ")) are nearly full, and the remaining space "

@@ -33,12 +33,7 @@ extension RaftGroup {
             sources: sources(of: metadata, node), now: loop.now)
         if let bytes = offer.bytes { return take(bytes, metadata) }
         snapshotStore.perform(on: loop) { [commit = core.commitIndex] store throws(LogError) in
-            // These were fetched, and replaced before their rows had arrived.
-            for unused in store.complete.sorted()
-            where unused.isOlder(than: id) && unused.incarnation == id.incarnation && unused.index > commit {
-                store.forget(unused)
-                try? store.files.remove(store.path(unused))
-            }
+            try store.removeUninstalled(after: commit, before: id)
             return try store.beginFetch(id, offer)
         } then: { outcome in
             self.assumeOnLoop { $0.fetchIsPrepared(id, outcome) }

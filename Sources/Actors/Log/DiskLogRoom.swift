@@ -8,25 +8,25 @@ extension DiskLog {
     func lookAtRoom() throws(LogError) {
         guard shortage != nil || unmeasuredBytes >= growth else { return }
         // All of it may end up in a state.
-        try lookAtRoom(keeping: snapshotBytes.map { $0 + unmeasuredBytes })
+        try note(files.room(at: directory), keeping: snapshotBytes.map { $0 + unmeasuredBytes })
     }
 
-    /// Looks at the disk now. Only a snapshot frees space, so the next ones must fit as well as the reserve.
-    func lookAtRoom(keeping snapshotBytes: UInt64?) throws(LogError) {
+    /// Updates `shortage`. Only a snapshot frees space, so the next ones must fit as well as the reserve.
+    func note(_ room: DiskRoom?, keeping snapshotBytes: UInt64?) throws(LogError) {
         (unmeasuredBytes, self.snapshotBytes) = (0, snapshotBytes)
-        shortage = measuredShortage()
+        shortage = measuredShortage(room)
         guard shortage != nil else { return }
         do throws(LogError) {
             try giveBackWhatIsDead()
         } catch {
             guard error.code == .diskFull else { throw error }
         }
-        shortage = measuredShortage()
+        shortage = measuredShortage(files.room(at: directory))
     }
 
     /// A shortage ends at twice the reserve.
-    private func measuredShortage() -> LogError? {
-        guard let room = files.room(at: directory) else { return nil }
+    private func measuredShortage(_ room: DiskRoom?) -> LogError? {
+        guard let room else { return nil }
         guard room.left < (snapshotBytes ?? 0) + (shortage == nil ? room.kept : 2 * room.kept) else { return nil }
         return LogError(
             .diskFull,

@@ -128,7 +128,9 @@ public final class DiskLogStore: LogStore {
 
     /// Updates `shortage`. Blocks.
     func lookAtRoom(keeping snapshotBytes: UInt64) {
-        try? changing { log throws(LogError) in try log.lookAtRoom(keeping: snapshotBytes) }
+        // A write on the loop takes the log's lock, and must not wait for the measurement.
+        let room = fileSystem.room(at: directory)
+        try? changing { log throws(LogError) in try log.note(room, keeping: snapshotBytes) }
     }
 
     public var lastWrite: UInt64 { durableWrites.withLock { $0 } }

@@ -1,4 +1,5 @@
 import FlotillaIO
+import FlotillaRaft
 
 /// A snapshot that is being fetched: the file that its chunks are put into as they arrive.
 struct SnapshotPart {
@@ -77,6 +78,15 @@ struct SnapshotPart {
 }
 
 extension SnapshotStore {
+    /// Deletes the snapshots that were fetched, and replaced before their rows had arrived.
+    func removeUninstalled(after commit: LogIndex, before id: SnapshotID) throws(LogError) {
+        for unused in complete.sorted()
+        where unused.isOlder(than: id) && unused.incarnation == id.incarnation && unused.index > commit {
+            forget(unused)
+            try io { () throws(FileError) in try files.remove(path(unused)) }
+        }
+    }
+
     /// Prepares to fetch a snapshot, in place of what was being fetched for its group before.
     /// - Returns: which chunks an earlier attempt has left.
     func beginFetch(_ id: SnapshotID, _ offer: SnapshotOffer) throws(LogError) -> [Bool] {
@@ -112,8 +122,7 @@ extension SnapshotStore {
             chunk.pieces.reduce(0, { $0 + $1.count }) == part.header.range(of: number).count,
             id.checksum(ofChunk: number, chunk.pieces) == chunk.checksum
         else { return false }
-        // The node needs some space to restart, and to delete what an earlier fetch has brought.
-        if let room = files.room(at: directory), room.left < room.kept / 4 {
+        if files.room(at: directory)?.allows(.fetchedSnapshot) == false {
             throw .growing(FileError.noRoom("write", part.path))
         }
         // One owner: the records are not copied for a chunk.

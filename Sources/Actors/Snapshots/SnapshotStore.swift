@@ -166,15 +166,12 @@ public actor SnapshotStore {
 
     /// A large state does not take the last room of a disk: what makes it smaller is written there.
     private func leaveRoom(_ path: String) throws(FileError) {
-        guard let room = files.room(at: directory), room.left < room.kept / 2 else { return }
-        throw FileError.noRoom("write", path)
+        if files.room(at: directory)?.allows(.snapshot) == false { throw FileError.noRoom("write", path) }
     }
 
     /// The same for the rows and the history of a fetched snapshot. Their store needs more room to delete them.
     func leaveRoom(forFetched bytes: Int) throws(LogError) {
-        guard bytes > 64 << 10, let room = files.room(at: directory), room.left < min(room.kept, 24 << 20) else {
-            return
-        }
+        guard bytes > 64 << 10, files.room(at: directory)?.allows(.fetchedRows) == false else { return }
         throw .growing(FileError.noRoom("write", directory))
     }
 

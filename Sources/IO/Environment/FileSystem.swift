@@ -37,6 +37,20 @@ public struct DiskRoom: Hashable, Sendable {
 
     /// The space that a node reserves for commands that free space: 64 MiB, or an eighth of a small disk.
     public var kept: UInt64 { min(64 << 20, size / 8) }
+
+    /// Work that takes space before it frees any.
+    package enum Use { case snapshot, fetchedRows, fetchedSnapshot, compaction }
+
+    /// Whether work may go on inside the reserve. Each kind leaves room for the work that can undo it, and for a restart.
+    package func allows(_ use: Use) -> Bool {
+        let compactionBytes: UInt64 = 12 << 20
+        return switch use {
+        case .snapshot: left >= kept / 2
+        case .fetchedRows: left >= min(kept, 2 * compactionBytes)
+        case .fetchedSnapshot: left >= kept / 4
+        case .compaction: left > compactionBytes
+        }
+    }
 }
 
 public protocol FileLock: AnyObject, Sendable {

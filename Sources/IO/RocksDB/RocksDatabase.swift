@@ -81,15 +81,13 @@ public final class RocksDatabase: @unchecked Sendable {
 
     /// - Throws: `diskFull` where it could not be opened; see `OptionSettings.reportLevel`.
     private static func checkRoom(at path: String) throws(RocksDBError) {
-        guard let left = freeBytes(at: path), left < openingBytes else { return }
+        guard let left = room(at: path)?.left, left < openingBytes else { return }
         throw RocksDBError(.diskFull, "No space left on device: \(left >> 10) KiB are too few to open \(path)")
     }
 
-    private static func freeBytes(at path: String) -> UInt64? {
-        var status = statvfs()
+    private static func room(at path: String) -> DiskRoom? {
         let parent = String(path[..<(path.lastIndex(of: "/") ?? path.endIndex)])
-        guard statvfs(path, &status) == 0 || statvfs(parent, &status) == 0 else { return nil }
-        return UInt64(status.f_bavail) * UInt64(status.f_frsize)
+        return PosixFileSystem().room(at: path) ?? PosixFileSystem().room(at: parent)
     }
 
     // MARK: Writing
@@ -138,7 +136,7 @@ public final class RocksDatabase: @unchecked Sendable {
     /// Merges all levels into the last, which drops deleted entries. Files that nothing overlaps are not rewritten.
     package func compact(_ family: Int) {
         // The new files are written before the old ones are deleted, and the log may share the disk.
-        guard Self.freeBytes(at: path) ?? .max > 12 << 20 else { return }
+        guard Self.room(at: path)?.allows(.compaction) != false else { return }
         let options = functions.compactoptions_create()
         defer { functions.compactoptions_destroy(options) }
         // Writes would stall without the automatic compactions.

@@ -154,7 +154,8 @@ package final class LeaderDuties: Sendable {
 
     /// No run can clean up during a hold, so none may time out.
     private func queueDuty(
-        in machine: WorkflowStateMachine, of group: GroupID, _ core: NodeCore, isHeld: Bool, confirmed: Bool?
+        in machine: WorkflowStateMachine, of group: GroupID, _ core: NodeCore, isHeld: Bool, isFull: Bool,
+        confirmed: Bool?
     ) -> LeaderDuty {
         let wallNow = core.loop.wallNow
         if isHeld, state.withLock({ $0.isHeld == nil }) {
@@ -167,14 +168,13 @@ package final class LeaderDuties: Sendable {
             return .asked
         }
         return machine.queueDuty(
-            now: core.loop.now, wallNow: wallNow, isHeld: isHeld, loadBytes: loadShare(core, isHeld: isHeld))
+            now: core.loop.now, wallNow: wallNow, isHeld: isHeld,
+            loadBytes: loadShare(core, isHeld: isHeld, isFull: isFull))
     }
 
-    /// A run that is loaded during a hold, or while most disks are full, would stay in memory until that ends.
-    private func loadShare(_ core: NodeCore, isHeld: Bool) -> Int {
-        let short = core.nodesShortOfSpace
-        let isFull = !short.isEmpty && state.withLock { $0.members.intersection(short).count * 2 > $0.members.count }
-        return isHeld || isFull ? 0 : max(1, loadBytes / max(1, core.hosted.count - 1))
+    /// A run that is loaded during a hold, or while its group's disks are full, would stay in memory until that ends.
+    private func loadShare(_ core: NodeCore, isHeld: Bool, isFull: Bool) -> Int {
+        isHeld || isFull ? 0 : max(1, loadBytes / max(1, core.hosted.count - 1))
     }
 
     private func evictionDuty(in machine: WorkflowStateMachine, _ core: NodeCore) -> LeaderDuty {
@@ -204,12 +204,14 @@ package final class LeaderDuties: Sendable {
             }.map { WorkflowOperations.loseExecutor($0.node, registration: $0.registration) }
             let duty = retentionDuty(in: machine, of: id, core, at: retentionTime)
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
-            let share = loadShare(core, isHeld: retentionTime == nil)
+            let isFull = configuration.votersDenyingMajority(among: core.nodesShortOfSpace) != nil
+            let share = loadShare(core, isHeld: retentionTime == nil, isFull: isFull)
             let assigning =
                 mayAssign
                 ? machine.assignmentDuty(now: core.loop.now, wallNow: core.loop.wallNow, loadBytes: share) : .nothing
             let queues = queueDuty(
-                in: machine, of: id, core, isHeld: retentionTime == nil || members.isEmpty, confirmed: confirmed)
+                in: machine, of: id, core, isHeld: retentionTime == nil || members.isEmpty, isFull: isFull,
+                confirmed: confirmed)
             let watching = lagging.isEmpty ? LeaderDuty.nothing : .asked
             let duties = [duty, archiving, assigning, queues, evictionDuty(in: machine, core), watching]
             for case .ask(let operation) in duties { operations.append(operation) }

@@ -121,4 +121,30 @@ import Testing
         try store { try $0.compact(sampleID(12)) }
         #expect(parts() == ["/data/snapshots/2-1-9-1.part"])
     }
+
+    @Test("a fetch deletes the snapshots that it replaces, and keeps the installed one")
+    func replaced() throws {
+        let store = StoreUnderTest(MemoryFileSystem())
+        _ = try store { try $0.open(for: RecoveredLog()) }
+        for id in [sampleID(4), sampleID(6), sampleID(8)] { _ = try store { try $0.save(sampleState(40), as: id) } }
+        try store { try $0.removeUninstalled(after: sampleID(4).index, before: sampleID(8)) }
+        #expect(try store { try Set($0.files.list($0.directory)) } == [sampleID(4).fileName, sampleID(8).fileName])
+    }
+
+    @Test("a fetch pauses on a nearly full disk, and continues once there is room")
+    func fullDisk() throws {
+        let (id, state, files) = (sampleID(8), sampleState(16), PowerLossFileSystem())
+        let store = StoreUnderTest(files)
+        _ = try store { try $0.open(for: RecoveredLog()) }
+        try files.open("/other", create: true).write([UInt8](repeating: 0, count: 98_000), at: 0)
+        _ = try store { try $0.beginFetch(id, SnapshotOffer(state)) }
+        let chunk = ReceivedChunk(samplePieces(state, of: id)[0])
+        files.state.withLock { $0.capacity = 100_000 }
+        #expect(throws: LogError.self) { try store { try $0.write(chunk, of: id) } }
+        #expect(throws: LogError.self) { try store { try $0.leaveRoom(forFetched: 1 << 20) } }
+        files.state.withLock { $0.capacity = 200_000 }
+        try store { try $0.leaveRoom(forFetched: 1 << 20) }
+        #expect(try store { try $0.write(chunk, of: id) })
+        #expect(try store { try $0.finishFetch(id) } == state)
+    }
 }
