@@ -115,7 +115,11 @@ final class HostLink: Sendable {
         guard answer.kind == .failed else { return answer }
         if answer.flags.contains(.unstarted) { throw AttemptNotStarted() }
         let error = ErrorJSON.error(answer.payload)
-        throw answer.flags.contains(.permanent) ? (error as? WorkflowError)?.permanent ?? error : error
+        var isPermanent = answer.flags.contains(.permanent)
+        if case .step(_, let step, _) = origin, let problem = step.heart.permanentProblem {
+            isPermanent = isPermanent || WorkflowFailure(error).message.contains(problem.prefix(100))
+        }
+        throw isPermanent ? (error as? WorkflowError)?.permanent ?? error : error
     }
 
     private func abort(_ number: UInt32, _ flags: Frame.Flags) {

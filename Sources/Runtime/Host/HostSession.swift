@@ -160,6 +160,9 @@ final class HostSession: Sendable {
                 if call.kind == .latest, !pipe.isVerbatim.withLock({ $0 }) { response.canonicalize() }
                 return response
             } catch {
+                if case .step(_, let step, _)? = origin, let error = error as? WorkflowError, error.isPermanent {
+                    step.heart.permanentProblem = error.message
+                }
                 return Frame(kind: .refusal, call: call.call, payload: ErrorJSON.bytes(error))
             }
         } then: { [pipe] in

@@ -22,6 +22,7 @@ package final class StepHeart: Sendable {
         var hasEnded = false
         var hasTimer = false
         var decodingProblem: String?
+        var permanentProblem: String?
         var onTimeout: (@Sendable () -> Void)?
         /// Nil while the attempt waits for a thread of its host.
         var startedAt: MonotonicTime?
@@ -56,6 +57,12 @@ package final class StepHeart: Sendable {
     package var decodingProblem: String? {
         get { state.withLock { $0.decodingProblem } }
         set { state.withLock { $0.decodingProblem = newValue } }
+    }
+
+    /// The message of the last error that a hosted attempt got and that no retry can cure. Hosts do not carry that flag.
+    package var permanentProblem: String? {
+        get { state.withLock { $0.permanentProblem } }
+        set { state.withLock { $0.permanentProblem = newValue } }
     }
 
     /// Called if an attempt that was cancelled reaches its timeout.
