@@ -7,7 +7,8 @@ import (
 )
 
 // Search is a Filter with further conditions, all of which a run must match. Create it with Client.Search. Each
-// condition returns a copy. An empty text or a zero time makes List and Count fail with ErrInvalidInput.
+// condition returns a copy, and replaces an earlier one of its kind and name. An empty text or a zero time makes List and
+// Count fail with ErrInvalidInput.
 type Search struct {
 	client *Client
 	query  object

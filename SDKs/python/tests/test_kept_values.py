@@ -10,7 +10,7 @@ import pytest
 import flotilla
 from flotilla import testing
 from flotilla.errors import InvalidInput, InvalidPage
-from support import node_with, redeploy, result_of, stock_node, until_waiting
+from support import node_with, redeploy, result_of, stock_node, until_paused, until_waiting
 from test_workers import worker_with
 
 pytestmark = pytest.mark.flotilla
@@ -169,3 +169,55 @@ async def test_a_history_replays_although_only_the_handler_of_a_retried_failure_
         await run.retry()
         await run.result()
         await testing.replay([reporting], await run.history())
+
+
+@pytest.mark.parametrize("strict", [False, True])
+async def test_a_retry_that_reads_a_dropped_value_is_reported(strict: bool) -> None:
+    errors = [ValueError("down")]
+
+    @flotilla.step
+    async def call() -> None:
+        if errors:
+            raise errors.pop()
+
+    @flotilla.workflow(strict=strict)
+    async def pricing() -> int | None:
+        await flotilla.checkpoint("price", 10, keep_last=1)
+        try:
+            await call()
+        except Exception:
+            await flotilla.checkpoint("price", 0, keep_last=1)
+            raise
+        return await flotilla.latest("price", int)
+
+    async with node_with(pricing) as node:
+        run = await node.start(pricing)
+        with pytest.raises(flotilla.FlotillaError, match="down"):
+            await run.result()
+        await run.retry()
+        if strict:
+            assert "whose value 0 was dropped" in await until_paused(run)
+            await run.resume(accept=True)
+        assert await run.result() == 10
+        assert "after its value was dropped" in str((await run.describe()).get("warnings"))
+
+
+async def test_a_step_of_a_fork_is_not_retried_for_a_dropped_value() -> None:
+    attempts = []
+
+    @flotilla.step(retry=flotilla.Retry(attempts=2))
+    async def page() -> None:
+        attempts.append(None)
+        await flotilla.checkpoint("cursor", (await flotilla.latest("cursor", int) or 0) + 1, keep_last=1)
+
+    @flotilla.workflow
+    async def paging() -> None:
+        for _ in range(3):
+            await page()
+
+    async with node_with(paging) as node:
+        run = await node.start(paging)
+        await run.result()
+        with pytest.raises(flotilla.FlotillaError, match="dropped before the fork"):
+            await (await run.fork("page#1")).result()
+        assert len(attempts) == 4

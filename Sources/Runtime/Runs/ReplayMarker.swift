@@ -82,6 +82,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case shielded
         /// The end of its parent has not terminated the run, because it was cancelled.
         case spared
+        /// The function has read this checkpoint after its value was dropped.
+        case recomputed
     }
 
     package var kind: Kind

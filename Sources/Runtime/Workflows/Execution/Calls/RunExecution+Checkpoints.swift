@@ -56,7 +56,10 @@ extension RunExecution {
             write(bytes, to: key, slot, keepLast) { if let error = $0 { self.fail(record, error) } }
         }
         guard case .outcome(.value(let latest)) = reply else { throw unexpected(record) }
-        state.withLock { $0.checkpoints.didWrite(latest.isEmpty ? bytes : latest, as: record.key) }
+        let wasDropped = latest.isEmpty && slot.number < recorded.checkpoints[key]?.dropped ?? 0
+        state.withLock {
+            $0.checkpoints.didWrite(latest.isEmpty ? bytes : latest, as: record.key, wasDropped: wasDropped)
+        }
     }
 
     /// The position of a fork's write in the history of its source.
@@ -167,6 +170,21 @@ extension RunExecution {
         ).permanent
     }
 
+    /// A deploy can add the read of a dropped value. A retry can return to one that the failure's handler has replaced.
+    private func latestInFunction(of key: ByteText) throws -> [UInt8]? {
+        if let number = state.withLock({ $0.checkpoints.recomputed[key] }) {
+            let marker = ReplayMarker(.recomputed, RecordKey(.step, StepKey(key.text, 0)))
+            guard !isStrict || isAccepted || recorded.steps[marker.key] != nil else {
+                throw pause(
+                    "in strict mode, the function reads checkpoint '\(key)', whose value \(number) was dropped",
+                    remedy: "read a variable instead",
+                    accepting: "reads the argument of the replayed write")
+            }
+            warn(marker)
+        }
+        return state.withLock { $0.checkpoints.readLatest(of: key) }
+    }
+
     package func latestCheckpoint<Value: Codable>(_ name: String, as type: Value.Type) async throws -> Value? {
         try checkName(name)
         let key = ByteText(name)
@@ -174,7 +192,7 @@ extension RunExecution {
         // The function sees only its own writes, because a step's writes have no position in the replay.
         guard
             let latest = isInStep
-                ? try await latestInsideStep(of: key) : state.withLock({ $0.checkpoints.readLatest(of: key) })
+                ? try await latestInsideStep(of: key) : try latestInFunction(of: key)
         else { return nil }
         do {
             let value: Value = try decode(latest, "checkpoint '\(name)'")

@@ -9,6 +9,8 @@ struct CheckpointState {
     /// The number of the first value that the function has read, and of the oldest one that it can still read.
     private var firstRead: [ByteText: UInt64] = [:]
     private var readable: [ByteText: UInt64] = [:]
+    /// The keys whose last value was dropped, with its number. The argument of the replayed write stands for it.
+    private(set) var recomputed: [ByteText: UInt64] = [:]
     var hasWarned = false
 
     func firstNeeded(of key: ByteText) -> UInt64? { firstRead[key] ?? readable[key] }
@@ -24,7 +26,8 @@ struct CheckpointState {
         if isAlone || readable[key] == nil { readable[key] = number }
     }
 
-    mutating func didWrite(_ value: [UInt8], as write: StepKey) {
+    mutating func didWrite(_ value: [UInt8], as write: StepKey, wasDropped: Bool = false) {
+        if wasDropped || !recomputed.isEmpty { recomputed[write.name] = wasDropped ? write.occurrence : nil }
         latest[write.name] = value
         readable[write.name]? = write.occurrence
     }

@@ -3,7 +3,7 @@ package flotilla;
 import java.time.Instant;
 import java.util.StringJoiner;
 
-/** Selects runs. Instances are immutable. */
+/** Selects runs. Instances are immutable. A condition replaces an earlier one of its kind and name. */
 public final class RunFilter {
     final Json json;
 
