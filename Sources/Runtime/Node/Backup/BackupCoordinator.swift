@@ -24,8 +24,14 @@ extension NodeServices {
             let view = directory.state
             let observation = await core.observe(view)
             let live = view.nodes.keys.sorted().filter { !observation.isSilent($0, for: FleetStatus.silenceLimit) }
-            let nodes = await askEach(live) { _ in PrepareCapture() }.filter { (try? $0.reply.get()) != nil }.map(
-                \.node)
+            var (nodes, unprepared) = ([NodeID](), "")
+            for (node, reply) in await askEach(live, { _ in PrepareCapture() }) {
+                if case .failure(let error) = reply {
+                    unprepared = "\(node) cannot take part (\(error)), and "
+                } else {
+                    nodes.append(node)
+                }
+            }
             let id = environment.random()
             do {
                 let manifest = try await capture(id, on: nodes)
@@ -33,7 +39,7 @@ extension NodeServices {
             } catch {
                 await keepCapture(id, on: nodes, isWanted: false)
                 guard core.loop.now < deadline else {
-                    throw WorkflowError(.unavailable, "no backup was made: \(error)")
+                    throw WorkflowError(.unavailable, "no backup was made: \(unprepared)\(error)")
                 }
             }
             try await groupAccess.pause(attempt: min(attempt + 1, 6))
