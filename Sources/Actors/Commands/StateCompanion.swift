@@ -14,4 +14,10 @@ public protocol StateCompanion: AnyObject, Sendable {
     /// Stores the answer to the last request.
     /// - Throws: `missing` if the answer is corrupt, so that another member is asked.
     func take(_ answer: [UInt8]) throws(LogError)
+    /// How many members have lacked what the last request asks for. That many are skipped, if others can answer.
+    var membersToSkip: Int { get }
+}
+
+extension StateCompanion {
+    public var membersToSkip: Int { 0 }
 }

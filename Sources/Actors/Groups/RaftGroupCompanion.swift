@@ -12,6 +12,9 @@ struct SnapshotCompletion {
     private var sources: [NodeID]
     /// The sources that have said that they cannot answer.
     var lacking: Set<NodeID> = []
+    /// Until when a source that has not answered is not asked in place of the first.
+    private var excusedUntil: [NodeID: MonotonicTime] = [:]
+    private var asked: NodeID?
     /// What is being asked for.
     private(set) var request: CompanionRequest?
     private(set) var askedAt: MonotonicTime
@@ -41,10 +44,13 @@ struct SnapshotCompletion {
     }
 
     /// - Returns: whom to ask.
-    mutating func ask(_ request: CompanionRequest, now: MonotonicTime) -> NodeID {
-        self.request = request
-        askedAt = now
-        return sources[0]
+    mutating func ask(_ request: CompanionRequest, skipping skipped: Int, now: MonotonicTime) -> NodeID {
+        let others = sources.dropFirst().filter { excusedUntil[$0] ?? now <= now }
+        let node = others.prefix(max(0, skipped)).last ?? sources[0]
+        // Each announcement repeats the request, and must not postpone its timeout.
+        if self.request == nil || node != asked { askedAt = now }
+        (self.request, asked) = (request, node)
+        return node
     }
 
     /// The first source has no answer.
@@ -53,7 +59,15 @@ struct SnapshotCompletion {
         sources.append(sources.removeFirst())
     }
 
-    mutating func passOverFirst() { passOver(sources[0]) }
+    mutating func noteTimeout(now: MonotonicTime) {
+        guard let node = asked.take() else { return }
+        passOver(node)
+        excusedUntil[node] = now.advanced(by: Self.sourceTimeout * 15)
+    }
+
+    mutating func noteAnswer(from node: NodeID, isGone: Bool, now: MonotonicTime) {
+        excusedUntil[node] = isGone ? now.advanced(by: Self.sourceTimeout) : nil
+    }
 
     /// - Returns: whether this is the answer that is waited for.
     mutating func receive(_ answer: CompanionAnswer, now: MonotonicTime) -> Bool {
@@ -124,18 +138,22 @@ extension RaftGroup {
         case .failure(let error): companionFailed(error)
         case .success(nil): install(completion)
         case .success(let question?):
-            send(CompanionRequest(id: id, number: CRC32C.checksum(question), question: question))
+            // One member's repeated answer must not count as that of the next.
+            let number = CRC32C.checksum(question) &+ UInt32(clamping: stateMachine.companion?.membersToSkip ?? 0)
+            send(CompanionRequest(id: id, number: number, question: question))
         }
     }
 
     private func send(_ request: CompanionRequest) {
-        guard let node = transfers.completion?.ask(request, now: loop.now) else { return }
+        let skipped = stateMachine.companion?.membersToSkip ?? 0
+        guard let node = transfers.completion?.ask(request, skipping: skipped, now: loop.now) else { return }
         bulkItems.append((node, .companionRequest(request)))
         wake()
     }
 
     func receiveCompanion(_ answer: CompanionAnswer, from node: NodeID) {
         guard stopReason == nil, let companion = stateMachine.companion else { return }
+        transfers.completion?.noteAnswer(from: node, isGone: answer.isGone, now: loop.now)
         guard !answer.isGone else {
             transfers.completion?.passOver(node)
             // After each has said so once, the next is asked when the time is over: none may be able to answer just now.
@@ -187,7 +205,7 @@ extension RaftGroup {
                 ["index": "\(completion.id.index)"])
         }
         guard completion.askedAt.advanced(by: SnapshotCompletion.sourceTimeout) <= now else { return }
-        transfers.completion?.passOverFirst()
+        transfers.completion?.noteTimeout(now: now)
         send(request)
     }
 

@@ -57,6 +57,7 @@
     X(readoptions_create) \
     X(readoptions_destroy) \
     X(readoptions_set_fill_cache) \
+    X(readoptions_set_ignore_range_deletions) \
     X(readoptions_set_iterate_upper_bound) \
     X(readoptions_set_verify_checksums) \
     X(write) \

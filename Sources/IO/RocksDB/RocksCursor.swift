@@ -11,7 +11,9 @@ public final class RocksCursor {
     private let end: UnsafeMutableBufferPointer<UInt8>
     private let start: [UInt8]
 
-    init(_ database: RocksDatabase, _ family: Int, from start: [UInt8], before end: [UInt8]?) {
+    init(
+        _ database: RocksDatabase, _ family: Int, from start: [UInt8], before end: [UInt8]?, readsDeleted: Bool = false
+    ) {
         let functions = database.functions
         self.database = database
         self.start = start
@@ -22,6 +24,7 @@ public final class RocksCursor {
         functions.readoptions_set_verify_checksums(options, 1)
         // Long reads are rare, and not repeated soon.
         functions.readoptions_set_fill_cache(options, 0)
+        if readsDeleted { functions.readoptions_set_ignore_range_deletions(options, 1) }
         if end != nil {
             bound.withMemoryRebound(to: CChar.self) {
                 functions.readoptions_set_iterate_upper_bound(options, $0.baseAddress, $0.count)

@@ -196,6 +196,12 @@ public final class RocksDatabase: @unchecked Sendable {
         RocksCursor(self, family, from: start, before: end)
     }
 
+    /// Verifies the checksums of all entries, also of deleted ones, which a compaction still reads.
+    package func verify(_ family: Int) throws(RocksDBError) {
+        let cursor = RocksCursor(self, family, from: [], before: nil, readsDeleted: true)
+        while try cursor.next() != nil {}
+    }
+
     /// Returns the last entry whose key is in `start ..< end`.
     public func last(
         in family: Int, from start: [UInt8], before end: [UInt8]

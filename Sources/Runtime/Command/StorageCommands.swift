@@ -57,7 +57,7 @@ enum StorageCommands {
     private static func storeDamage(in directory: String) -> LogError? {
         var failure: LogError?
         _ = try? StorageVerification.run(on: directory, files: PosixFileSystem()) { (report, stored) throws(LogError) in
-            failure = CheckpointVerification(of: report, stored, files: PosixFileSystem()).readFailure
+            failure = CheckpointVerification(of: report, stored, files: PosixFileSystem()).problems.first
         }
         return failure
     }
@@ -176,6 +176,11 @@ enum StorageCommands {
         }
         if history.records > 0 {
             lines.append("  checkpoints: \(history.records) of \(history.keys) keys of \(history.runs) runs")
+        }
+        if history.uncheckedRuns > 0 {
+            lines.append(
+                "note: \(history.uncheckedRuns) runs have no history, which is right if they were pruned or moved lately"
+            )
         }
         lines += report.notes.map { "note: \($0)" }
         if report.problems.isEmpty { lines.append("All data is readable, and every checksum matches.") }

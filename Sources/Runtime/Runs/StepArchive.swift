@@ -19,19 +19,17 @@ package struct StepArchive: Hashable, Sendable {
     /// How many are there.
     package var count: UInt64 { absent.reduce(end) { $0 - UInt64($1.count) } }
 
-    package func holds(_ occurrence: UInt64) -> Bool {
-        guard occurrence < end else { return false }
+    package func holds(_ occurrence: UInt64) -> Bool { first(from: occurrence) == occurrence }
+
+    /// The first that is there, of a number on; nil if there is none.
+    package func first(from occurrence: UInt64) -> UInt64? {
+        guard occurrence < end else { return nil }
         var (low, high) = (0, absent.count)
         while low < high {
             let middle = (low + high) / 2
             if absent[middle].upperBound <= occurrence { low = middle + 1 } else { high = middle }
         }
-        return low == absent.count || !absent[low].contains(occurrence)
-    }
-
-    /// The first that is there, of a number on; nil if there is none.
-    package func first(from occurrence: UInt64) -> UInt64? {
-        let found = absent.first { $0.contains(occurrence) }?.upperBound ?? occurrence
+        let found = low < absent.count && absent[low].contains(occurrence) ? absent[low].upperBound : occurrence
         return found < end ? found : nil
     }
 
@@ -60,25 +58,13 @@ extension StepArchive {
     package static func isSeries(_ name: ByteText) -> Bool { name.text.hasPrefix(prefix) }
 }
 
-/// One of the series of records that the history has of a run.
-package struct HistorySeries {
-    package var name: ByteText
-    /// The number behind the last record.
-    package var end: UInt64
-
-    package init(name: ByteText, end: UInt64) {
-        self.name = name
-        self.end = end
-    }
-}
-
 extension Run {
     package var hasHistory: Bool { checkpoints.count > 0 || archives != nil || content != nil }
 
     /// By name.
     package var historySeries: [HistorySeries] {
-        let steps = archives?.members.map { HistorySeries(name: StepArchive.series(of: $0.key), end: $0.value.end) }
-        let values = checkpoints.members.map { HistorySeries(name: $0.key, end: $0.value.count) }
+        let steps = archives?.members.map { HistorySeries(step: $0.key, $0.value) }
+        let values = checkpoints.members.map { HistorySeries(name: $0.key, first: $0.value.first, end: $0.value.count) }
         var series = values + (steps ?? [])
         if content?.inputBytes != nil { series.append(HistorySeries(name: ArchivedContent.inputSeries, end: 1)) }
         if content?.outputBytes != nil { series.append(HistorySeries(name: ArchivedContent.outputSeries, end: 1)) }

@@ -224,6 +224,8 @@ public final class WorkflowStateMachine: StateMachine {
             let known = before.runs.histories(in: group) + before.transfers.histories(in: group)
             return known.filter { !kept.contains($0) }.map { .remove($0) }
         }
+        // A restart could not compute these removals again.
+        checkpoints.flush()
     }
 
     /// Removes the history of all runs, before the replica is removed from this node.

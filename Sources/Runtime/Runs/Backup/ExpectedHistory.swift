@@ -19,13 +19,8 @@ package struct ExpectedHistory: Sendable {
     mutating func expect(_ run: Run, _ key: RunKey, in group: GroupID) {
         guard run.hasHistory else { return }
         let owner = run.checkpointRun(key, in: group)
-        let archives = Dictionary(
-            (run.archives?.members ?? []).map { (StepArchive.series(of: $0.key), $0.value) }
-        ) { first, _ in first }
         for series in run.historySeries {
-            let (first, archive) = (min(run.checkpoints[series.name]?.first ?? 0, series.end), archives[series.name])
-            let rest = Rest(
-                sequences: first..<series.end, count: archive?.count ?? series.end - first, archive: archive)
+            let rest = Rest(sequences: series.first..<series.end, count: series.count, archive: series.archive)
             if rest.count > 0 { missing[CheckpointKey(run: owner, name: series.name)] = rest }
         }
     }

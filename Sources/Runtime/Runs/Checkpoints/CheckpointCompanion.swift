@@ -6,23 +6,13 @@ import FlotillaValues
 /// Brings a member that lags the stored runs and the history of a snapshot, as far as it does not have them.
 /// Questions and answers are `CheckpointQuestion` and `CheckpointPage` in workflow.proto.
 package final class CheckpointCompanion: StateCompanion {
-    /// Records of a key that are missing here.
-    package struct Need: Hashable {
-        package var key: CheckpointKey
-        /// The first sequence number that is missing.
-        package var from: UInt64
-        /// The number behind the key's last record in the snapshot.
-        package var count: UInt64
-    }
-
     private struct Progress {
         /// Of which state.
         var checksum: UInt32
-        var needs: [Need]
+        var needs: [HistoryNeed]
     }
 
-    /// A question names so many keys at most, and an answer takes so many bytes, or one record.
-    private static let keysMax = 256
+    /// An answer takes so many bytes, or one record.
     private static let answerBytesMax = 1 << 20
 
     private let group: GroupID
@@ -40,9 +30,11 @@ package final class CheckpointCompanion: StateCompanion {
 
     // MARK: Asking
 
+    package var membersToSkip: Int { progress.withLock { $0?.needs.first?.membersToSkip ?? 0 } }
+
     package func question(for state: [UInt8], formatVersion: UInt32) throws(LogError) -> [UInt8]? {
         let checksum = CRC32C.checksum(state)
-        var needs: [Need]
+        var needs: [HistoryNeed]
         if let known = progress.withLock({ $0 }), known.checksum == checksum {
             needs = known.needs
         } else {
@@ -66,7 +58,7 @@ package final class CheckpointCompanion: StateCompanion {
         }
         var writer = ProtobufWriter()
         if rows.isAsking { rows.writeQuestion(to: &writer) }
-        for need in needs.prefix(Self.keysMax) {
+        for need in needs.asked {
             writer.message(1) { writer in
                 need.key.write(to: &writer)
                 writer.varint(6, need.from)
@@ -76,7 +68,7 @@ package final class CheckpointCompanion: StateCompanion {
         return writer.bytes
     }
 
-    private func needs(for bytes: [UInt8], formatVersion: UInt32) throws(LogError) -> [Need] {
+    private func needs(for bytes: [UInt8], formatVersion: UInt32) throws(LogError) -> [HistoryNeed] {
         let (state, manifest): (WorkflowState, RowManifest)
         do {
             (state, manifest) = try WorkflowSnapshot.residentState(from: bytes, formatVersion: formatVersion)
@@ -89,9 +81,9 @@ package final class CheckpointCompanion: StateCompanion {
         return try needs(of: state.recordedRuns)
     }
 
-    private func needs(of runs: [(key: RunKey, run: Run)]) throws(LogError) -> [Need] {
+    private func needs(of runs: [(key: RunKey, run: Run)]) throws(LogError) -> [HistoryNeed] {
         try journal.withStore { store throws(LogError) in
-            var needs: [Need] = []
+            var needs: [HistoryNeed] = []
             for (key, run) in runs {
                 let owner = run.checkpointRun(key, in: group)
                 for series in run.historySeries {
@@ -101,7 +93,10 @@ package final class CheckpointCompanion: StateCompanion {
                     if from > 0, let dropped = run.checkpoints[series.name]?.dropped, dropped > 0 {
                         try store.apply([.dropValues(key, 0..<min(from, dropped))])
                     }
-                    if from < series.end { needs.append(Need(key: key, from: from, count: series.end)) }
+                    if from < series.end {
+                        needs.append(
+                            HistoryNeed(key: key, from: from, count: series.end, series: series))
+                    }
                 }
             }
             return needs
@@ -133,15 +128,15 @@ package final class CheckpointCompanion: StateCompanion {
             }
             throw LogError(.damaged, "an answer about checkpoints cannot be decoded (\(error))")
         }
+        let asked = progress.withLock { Array($0?.needs.asked ?? []) }
+        let left = asked.left(after: &records, finished: Int(clamping: finished))
         try journal.withStore { [records] store throws(LogError) in try store.apply(records) }
         fetch.withLock { [rows] in $0 = rows }
+        // The needs for the next member go last, so that they share questions.
+        let round = asked.first?.shortAnswers
         progress.withLock { progress in
-            guard var known = progress else { return }
-            known.needs.removeFirst(min(Int(clamping: finished), known.needs.count))
-            if case .append(let key, let last)? = records.last, known.needs.first?.key == key {
-                known.needs[0].from = last.sequence + 1
-            }
-            progress = known
+            progress?.needs.replaceSubrange(asked.indices, with: left.filter { $0.shortAnswers == round })
+            progress?.needs += left.filter { $0.shortAnswers != round }
         }
     }
 
@@ -150,7 +145,7 @@ package final class CheckpointCompanion: StateCompanion {
     /// The keys in the order of the question. A key whose run has gone since, or whose first records were pruned, is
     /// finished with what there is.
     package func answer(to question: [UInt8]) throws(LogError) -> [UInt8] {
-        let (needs, rows, offset): ([Need], [UInt64], Int)
+        let (needs, rows, offset): ([HistoryNeed], [UInt64], Int)
         do {
             (needs, rows, offset) = try Self.needs(in: question)
         } catch {
@@ -179,8 +174,8 @@ package final class CheckpointCompanion: StateCompanion {
         }
     }
 
-    private static func needs(in question: [UInt8]) throws(WireError) -> ([Need], rows: [UInt64], offset: Int) {
-        var (needs, rows, offset) = ([Need](), [UInt64](), 0)
+    private static func needs(in question: [UInt8]) throws(WireError) -> ([HistoryNeed], rows: [UInt64], offset: Int) {
+        var (needs, rows, offset) = ([HistoryNeed](), [UInt64](), 0)
         var reader = ProtobufReader(question)
         while let field = try reader.next() {
             if field == 2 || field == 3 {
@@ -198,7 +193,7 @@ package final class CheckpointCompanion: StateCompanion {
                 default: try parts.read(field, from: &inner)
                 }
             }
-            needs.append(Need(key: try parts.key, from: from, count: count))
+            needs.append(HistoryNeed(key: try parts.key, from: from, count: count))
         }
         return (needs, rows, offset)
     }

@@ -1,4 +1,4 @@
-import FlotillaActors
+package import FlotillaActors
 import FlotillaIO
 package import FlotillaRaft
 
@@ -90,6 +90,9 @@ extension CheckpointJournal {
         tidy { store throws(LogError) in try store.sync() }
     }
 
+    /// Makes the backlog durable soon. It does not open the store for nothing.
+    func flush() { worker.submit({ try? self.sync() }, then: {}, on: loop) }
+
     /// Has the store free what it can, also while the backlog waits for space. It does not open the store.
     func reclaim() {
         worker.submit({ self.withOpenStore { $0.reclaim() } }, then: {}, on: loop)
@@ -114,7 +117,8 @@ extension CheckpointJournal {
         }
     }
 
-    private func noteDamage(_ error: LogError) {
+    /// Makes the status warn until the node is restarted.
+    package func noteDamage(_ error: LogError) {
         guard rowAccess.damage.withLock({ first in exchange(&first, with: first ?? error) }) == nil else { return }
         logger.error("cannot read a stored run", ["reason": error.message])
     }

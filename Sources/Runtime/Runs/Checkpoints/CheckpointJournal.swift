@@ -204,16 +204,19 @@ package final class CheckpointJournal: Sendable {
     package func page(
         of key: CheckpointKey, from start: UInt64, limit: Int, until count: UInt64
     ) async throws -> [CheckpointRecord] {
-        guard start < count else { return [] }
+        try await page(of: HistorySeries(name: key.name, end: count), of: key.run, from: start, limit: limit)
+    }
+
+    /// The same for a series that may have gaps.
+    package func page(
+        of series: HistorySeries, of run: CheckpointRun, from start: UInt64, limit: Int
+    ) async throws -> [CheckpointRecord] {
+        guard start < series.end else { return [] }
         let records = try await read { store throws(LogError) in
-            try store.history(
-                of: key, from: start, limit: min(limit, Int(clamping: count - start)), bytesMax: Self.pageBytesMax)
+            try series.records(of: run, from: start, limit: limit, bytesMax: Self.pageBytesMax, in: store)
         }
-        guard records.first?.sequence == start else { throw Self.missing(start, of: key, count) }
-        // A step may have no result.
-        guard !StepArchive.isSeries(key.name) else { return records.filter { $0.sequence < count } }
-        for (offset, record) in records.enumerated() where record.sequence != start + UInt64(offset) {
-            throw Self.missing(start + UInt64(offset), of: key, count)
+        guard records[0].sequence == start else {
+            throw Self.missing(start, of: CheckpointKey(run: run, name: series.name), series.end)
         }
         return records
     }
@@ -223,15 +226,13 @@ package final class CheckpointJournal: Sendable {
         _ name: ByteText, _ archive: StepArchive, of owner: CheckpointRun, from start: UInt64 = 0,
         _ body: (CheckpointRecord) throws -> Bool
     ) async throws {
-        let key = CheckpointKey(run: owner, name: StepArchive.series(of: name))
-        var (last, count) = (nil as UInt64?, UInt64(0))
-        while let next = archive.first(from: last.map { $0 + 1 } ?? start) {
-            for record in try await page(of: key, from: next, limit: 1_000, until: archive.end) {
+        var start = start
+        while let next = archive.first(from: start) {
+            for record in try await page(of: HistorySeries(step: name, archive), of: owner, from: next, limit: 1_000) {
                 guard try body(record) else { return }
-                (last, count) = (record.sequence, count + 1)
+                start = record.sequence + 1
             }
         }
-        guard start > 0 || count == archive.count else { throw Self.missing(archive.end - 1, of: key, archive.end) }
     }
 
     private static let pageBytesMax = 1 << 20

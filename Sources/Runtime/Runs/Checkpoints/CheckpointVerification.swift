@@ -11,13 +11,13 @@ package struct CheckpointVerification {
     package private(set) var records = 0
     /// What is wrong, and what can be done.
     package private(set) var problems: [LogError] = []
-    /// The problem that ended the verification.
-    package private(set) var readFailure: LogError?
+    /// How many runs of a snapshot have no history, because a later command may have removed them.
+    package private(set) var uncheckedRuns = 0
 
     private var path = ""
     /// Of each key the sequence number behind its last record.
     private var ends: [CheckpointKey: UInt64] = [:]
-    /// Of steps, which numbers have no record; the state says which may have none.
+    /// Which numbers have no record; the state says which may have none.
     private var gaps: [CheckpointKey: [Range<UInt64>]] = [:]
 
     /// Nothing was read.
@@ -37,9 +37,9 @@ package struct CheckpointVerification {
             for group in report.groups where group.replica.kind == .workflow {
                 try compare(report, group, stored, files, RowSource(group.replica.group, in: store))
             }
+            try store?.verify()
         } catch {
             problems.append(error)
-            readFailure = error
         }
         keys = ends.count
         runs = Set(ends.keys.map(\.run)).count
@@ -53,11 +53,10 @@ package struct CheckpointVerification {
         if (try? CheckpointRecord(sequence: sequence, decoding: value)) == nil {
             damaged("record \(sequence) of '\(key.name)' of \(key.run.run) cannot be decoded")
         }
-        if StepArchive.isSeries(key.name) {
-            let end = ends[key] ?? 0
-            if end < sequence { gaps[key, default: []].append(end..<sequence) }
-        } else if let end = ends[key], end != sequence {
-            // The first ones may have been pruned.
+        let end = ends[key] ?? 0
+        if end < sequence, end == 0 || StepArchive.isSeries(key.name) {
+            gaps[key, default: []].append(end..<sequence)
+        } else if end != sequence {
             damaged("records \(end) to \(sequence - 1) of '\(key.name)' of \(key.run.run) are missing")
         }
         ends[key] = sequence + 1
@@ -79,8 +78,8 @@ package struct CheckpointVerification {
                     + "with it: \(error)")
         }
         // What is removed leaves at once, and the snapshot still names it.
-        let mayLackRuns = try Self.removesRuns(group, stored)
-        for (id, run) in state.runs.inStartOrder() { compare(run, id) }
+        let tail = files.exists(path) ? try LogTail(group, stored) : LogTail()
+        for (id, run) in state.recordedRuns { compare(run, id) }
         try StoredRuns(manifest, from: rows).visit { entry throws(LogError) in
             compare(try rows.run(entry.reference), entry.key)
         }
@@ -88,9 +87,17 @@ package struct CheckpointVerification {
         func compare(_ run: Run, _ id: RunKey) {
             let owner = run.checkpointRun(id, in: group.replica.group)
             compareSteps(of: run, id, owner)
-            for series in run.historySeries {
-                let end = ends[CheckpointKey(run: owner, name: series.name)] ?? 0
-                guard end < series.end, end > 0 || !mayLackRuns else { continue }
+            let all = run.historySeries.map { (series: $0, key: CheckpointKey(run: owner, name: $0.name)) }
+            if !all.isEmpty, all.allSatisfy({ ends[$0.key] == nil }), tail.mayRemove(run, id) {
+                uncheckedRuns += 1
+                return
+            }
+            for (series, key) in all {
+                if series.archive == nil, let first = gaps[key]?.first?.upperBound, first > series.first {
+                    damaged("records \(series.first) to \(first - 1) of '\(key.name)' of \(id) are missing")
+                }
+                let end = ends[key] ?? 0
+                guard end < series.end else { continue }
                 damaged(
                     "'\(series.name)' of \(id) has \(series.end) records by the snapshot at "
                         + "\(group.snapshot?.index.description ?? "0"), and those from \(end) on are missing")
@@ -104,27 +111,6 @@ package struct CheckpointVerification {
             for gap in gaps[CheckpointKey(run: owner, name: StepArchive.series(of: name))] ?? [] {
                 guard let lost = archive.first(from: gap.lowerBound), lost < gap.upperBound else { continue }
                 damaged("step \(name)#\(lost) of \(id) is missing")
-            }
-        }
-    }
-
-    /// Whether that is done behind the snapshot.
-    private static func removesRuns(_ group: RecoveredLog.Group, _ stored: StoredEntries) throws(LogError) -> Bool {
-        var next = (group.snapshot?.index ?? .zero).next
-        while true {
-            let page = try stored(group.replica, next)
-            guard let last = page.last else { return false }
-            if page.contains(where: { removesRuns($0) }) { return true }
-            next = last.index.next
-        }
-    }
-
-    private static func removesRuns(_ entry: Entry) -> Bool {
-        guard entry.kind == .command, let command = try? Command(decoding: entry.payload) else { return false }
-        return command.operations.contains { operation in
-            switch try? WorkflowOperation(operation) {
-            case .pruneRun?, .pruneFinished?, .applyRetention?, .reviseRun?: true
-            default: false
             }
         }
     }

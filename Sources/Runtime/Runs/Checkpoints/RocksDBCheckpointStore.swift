@@ -203,6 +203,15 @@ package final class RocksDBCheckpointStore: CheckpointStore {
         }
     }
 
+    /// Reads the rows and the deleted entries too.
+    func verify() throws(LogError) {
+        do throws(RocksDBError) {
+            try database.verify(Self.family)
+        } catch {
+            throw LogError(checkpoints: path, error)
+        }
+    }
+
     private func record(_ key: [UInt8], _ value: [UInt8]) throws(LogError) -> CheckpointRecord {
         let sequence = key.suffix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         do {

@@ -110,8 +110,10 @@ extension WorkflowEngine {
     }
 
     /// A run that was removed meanwhile is missing, and its records are: then that is the error.
+    /// - Parameter isOfFormerExecution: that history may be removed although the run stays.
     package func readingHistory<Result>(
-        of run: Run, _ key: RunKey, _ body: (CheckpointJournal) async throws -> Result
+        of run: Run, _ key: RunKey, isOfFormerExecution: Bool = false,
+        _ body: (CheckpointJournal) async throws -> Result
     ) async throws -> Result {
         do {
             return try await body(environment.checkpoints)
@@ -119,6 +121,9 @@ extension WorkflowEngine {
             let known = try await environment.withMachine { $0.state.runs[key] }
             guard let known, known.runID == run.runID, known.execution == run.execution else {
                 throw notFound(key.workflowID.text)
+            }
+            if error.code == .damaged, !isOfFormerExecution, known.checkpointID == run.checkpointID {
+                environment.checkpoints.noteDamage(error)
             }
             throw WorkflowError(
                 .unavailable, "the checkpoints of '\(key.workflowID)' cannot be read here: \(error.message)")

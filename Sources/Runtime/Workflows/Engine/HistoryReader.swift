@@ -77,20 +77,16 @@ package struct HistoryReader: Sendable {
         var name: ByteText
         var kind: EventPosition.Kind
         var series: HistorySeries
-        /// The number of the first record, or less.
-        var first: UInt64
     }
 
     private var sources: [Source] {
         let checkpoints = run.checkpoints.members.map { name, latest in
             Source(
-                name: name, kind: .checkpoint, series: HistorySeries(name: name, end: latest.count), first: latest.first
+                name: name, kind: .checkpoint, series: HistorySeries(name: name, first: latest.first, end: latest.count)
             )
         }
         let steps = run.archives?.members.map { name, archive in
-            Source(
-                name: name, kind: .step,
-                series: HistorySeries(name: StepArchive.series(of: name), end: archive.end), first: 0)
+            Source(name: name, kind: .step, series: HistorySeries(step: name, archive))
         }
         return (checkpoints + (steps ?? [])).sorted { $0.series.name < $1.series.name }
     }
@@ -115,8 +111,8 @@ package struct HistoryReader: Sendable {
 
     /// The number of the first record behind `after`, or less: binary search, since a series is in the order of time.
     private func firstRecord(of source: Source, _ store: any CheckpointStore) throws(LogError) -> UInt64 {
-        guard let after else { return source.first }
-        var (low, high) = (source.first, source.series.end)
+        guard let after else { return source.series.first }
+        var (low, high) = (source.series.first, source.series.end)
         while low < high {
             let middle = low + (high - low) / 2
             let record = try records(of: source.series, from: middle, store, limit: 1)[0]
@@ -129,15 +125,7 @@ package struct HistoryReader: Sendable {
     private func records(
         of series: HistorySeries, from start: UInt64, _ store: any CheckpointStore, limit: Int = recordChunk
     ) throws(LogError) -> [CheckpointRecord] {
-        let key = CheckpointKey(run: owner, name: series.name)
-        let records = try store.history(
-            of: key, from: start, limit: min(limit, Int(clamping: series.end - start)),
-            bytesMax: Self.recordChunkBytes)
-        // A step may have no result.
-        guard let first = records.first, first.sequence == start || StepArchive.isSeries(series.name),
-            first.sequence < series.end
-        else { throw CheckpointJournal.missing(start, of: key, series.end) }
-        return records.filter { $0.sequence < series.end }
+        try series.records(of: owner, from: start, limit: limit, bytesMax: Self.recordChunkBytes, in: store)
     }
 
     private func value(
@@ -149,7 +137,7 @@ package struct HistoryReader: Sendable {
             if let thrown = run.attempts[position.key]?.thrown { return thrown }
             guard let store, let archive = run.archives?[position.key.name], archive.holds(position.key.occurrence)
             else { return nil }
-            let series = HistorySeries(name: StepArchive.series(of: position.key.name), end: archive.end)
+            let series = HistorySeries(step: position.key.name, archive)
             let record = try records(of: series, from: position.key.occurrence, store, limit: 1)[0]
             return try Self.step(of: record, series).value
         case .sleep, .receipt, .awakeable: return nil

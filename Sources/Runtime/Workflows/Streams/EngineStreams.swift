@@ -102,7 +102,8 @@ extension WorkflowEngine {
     private func page(
         of found: StreamLook.Found, _ name: String, from position: StreamPosition, limit: Int, _ key: RunKey
     ) async throws -> [WorkflowStreamPage.Event] {
-        var records = try await readingHistory(of: found.run, key) { journal in
+        let isFormer = position.execution < found.run.execution
+        var records = try await readingHistory(of: found.run, key, isOfFormerExecution: isFormer) { journal in
             try await journal.page(
                 of: CheckpointKey(run: found.owner, name: ByteText(StreamKey.text(name))), from: position.number,
                 limit: max(1, min(limit, WorkflowLimits.listLimitMax)), until: found.count)

@@ -194,6 +194,38 @@ import Testing
         }
     }
 
+    @Test(
+        "a leader with lost history reports it, and a new member gets that history from the others",
+        arguments: [false, true])
+    func lostHistory(isMemberDown: Bool) async throws {
+        try await withSimulation(seed: 1, workflows: [waiting], configure: Self.configure) { simulation in
+            for input in 0..<4 { try await simulation.submit(waiting, id: "r\(input)", input: input) }
+            try await until(4, areStoredIn: simulation)
+            for _ in 0..<30 { try await simulation.submit(waiting, id: "r0", input: 0) }
+            let damaged = try simulation.node(1)
+            try await damaged.running().core.hosted[.common]?.withState { machine in
+                guard let machine = machine as? WorkflowStateMachine else { return }
+                for key in (0..<4).map({ RunKey("default", "r\($0)") }) {
+                    guard let id = machine.state.runs.outline(key)?.runID else { continue }
+                    let run = CheckpointRun(group: .common, run: key, runID: id)
+                    let losesAll = run.run.workflowID == "r1"
+                    machine.checkpoints.append([
+                        losesAll ? .remove(run) : .prune(CheckpointKey(run: run, name: "seen"), before: 1)
+                    ])
+                }
+            }
+            _ = try? await damaged.checkpoints("seen", of: "r1")
+            #expect(try await damaged.status().warnings.contains { $0.contains("the history of 'seen'") })
+
+            if isMemberDown { simulation.crash(2, dropUnsynced: true) }
+            simulation.addNode(workflows: [waiting])
+            try await until(4, areStoredIn: simulation)
+            let journal = try await simulation.node(4).running().machines.checkpoints
+            let scan = try journal.withStore { $0.scan(.common) }
+            #expect(try scan.next(bytesMax: .max).count == 8)
+        }
+    }
+
     @Test("a queue's backlog is stored, and starts in its order")
     func backlog() async throws {
         let quick = Workflow<Int, Int>("quick", version: 1) { [effects] input, context in

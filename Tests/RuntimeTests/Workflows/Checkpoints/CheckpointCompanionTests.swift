@@ -95,7 +95,7 @@ import Testing
         #expect(try restarted.question(for: state, formatVersion: WorkflowStateMachine.formatVersion) == nil)
     }
 
-    @Test("records that the source does not have any more end the question for them")
+    @Test("records that no member has any more end the question for them")
     func gone() throws {
         var source = Replica()
         try fill(&source, keys: 2, records: 5)
@@ -106,8 +106,11 @@ import Testing
             name: "k0")
         source.journal.append([.remove(gone), .prune(pruned, before: 3)])
         let target = Replica()
-        let question = try #require(try target.question(for: state))
-        try target.companion.take(try source.companion.answer(to: question))
+        for skipped in [0, 1, 2, 0] {
+            let question = try #require(try target.question(for: state))
+            #expect(target.companion.membersToSkip == skipped)
+            try target.companion.take(try source.companion.answer(to: question))
+        }
         #expect(try target.question(for: state) == nil)
         try target.bench.machine.restore(state, formatVersion: WorkflowStateMachine.formatVersion)
         #expect(try target.history("a", "k0").isEmpty)

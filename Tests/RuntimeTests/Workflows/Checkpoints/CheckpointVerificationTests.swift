@@ -96,6 +96,15 @@ import Testing
         }
     }
 
+    @Test("missing first records are named, although the last ones are there")
+    func missingStart() async throws {
+        try await withData { directory in
+            try change(directory, [.prune(try anyKey(directory) { $0.name.text == "other" }, before: 3)])
+            let (report, _) = try verify(directory)
+            #expect(report.problems.count == 1 && report.problems[0].message.contains("records 0 to 2 of 'other'"))
+        }
+    }
+
     @Test("a gap, a record that makes no sense and a damaged file are named")
     func damaged() async throws {
         try await withData { directory in
@@ -144,6 +153,13 @@ import Testing
         try change(directory, [.remove(key.run)] + kept)
         let (damaged, _) = try verify(directory)
         #expect(damaged.problems.count == 1 && damaged.problems[0].message.contains("step s#7 of"))
+        try await withNode(configuration, workflows: [looping]) { node async throws in
+            let fork = await #expect(throws: WorkflowError.self) {
+                try await node.fork("a", from: "s", occurrence: 20, id: "b")
+            }
+            let read = await #expect(throws: WorkflowError.self) { try await node.wholeHistory(of: "a") }
+            for error in [fork, read] { #expect(error?.message.contains("number 7 is not there") == true) }
+        }
     }
 
     @Test("keys come back from their bytes, and other bytes are no key")

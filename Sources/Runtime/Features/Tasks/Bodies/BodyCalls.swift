@@ -46,7 +46,7 @@ struct BodyCalls: Sendable {
         switch (call, execution) {
         case (.end(let reason), _): end.fulfill(reason)
         case (.cancel(let call), _): open.withLock { $0[call] }?.fulfill(())
-        case (.page(let series, let first), _): return { try await page(of: series, from: first) }
+        case (.page(let series, let first), _): return { try await page(of: series, from: first, execution) }
         case (_, nil): end.fulfill(.released)
         case (.frozen(let time), let execution?):
             guard environment.context.featureLevel.agreed >= FeatureLevel.release4 else { break }
@@ -117,13 +117,18 @@ struct BodyCalls: Sendable {
         }
     }
 
-    private func page(of name: ByteText, from first: UInt64) async throws -> BodyNews.Answer {
+    private func page(of name: ByteText, from first: UInt64, _ execution: RunExecution?) async throws -> BodyNews.Answer
+    {
         do {
             let records = try await environment.checkpoints.page(
-                of: CheckpointKey(run: run.checkpointRun(key, in: environment.group), name: name), from: first,
-                limit: RunExecution.replayPage, until: run.historySeries.first { $0.name == name }?.end ?? 0)
+                of: run.historySeries.first { $0.name == name } ?? HistorySeries(name: name, end: 0),
+                of: run.checkpointRun(key, in: environment.group), from: first, limit: RunExecution.replayPage)
             return .init(page: records.map { .init(number: $0.sequence, value: $0.value, recordedAt: $0.recordedAt) })
         } catch let error as LogError {
+            if case .lostRecord(let reason)? = await execution?.cause(of: error) {
+                end.fulfill(.mismatch(reason: reason))
+                throw CancellationError()
+            }
             // The run has not failed, and may come to a node that can read it; the pause is for where it does not.
             environment.logger.log(.error, "the history of run \(key) cannot be read for its worker: \(error)")
             try await environment.loop.sleep(for: .seconds(1))

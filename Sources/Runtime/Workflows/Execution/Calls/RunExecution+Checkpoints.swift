@@ -174,11 +174,14 @@ extension RunExecution {
     private func latestInFunction(of key: ByteText) throws -> [UInt8]? {
         if let number = state.withLock({ $0.checkpoints.recomputed[key] }) {
             let marker = ReplayMarker(.recomputed, RecordKey(.step, StepKey(key.text, 0)))
-            guard !isStrict || isAccepted || recorded.steps[marker.key] != nil else {
-                throw pause(
-                    "in strict mode, the function reads checkpoint '\(key)', whose value \(number) was dropped",
-                    remedy: "read a variable instead",
-                    accepting: "reads the argument of the replayed write")
+            if !isAccepted, recorded.steps[marker.key] == nil {
+                let text = "the function reads checkpoint '\(key)', whose value \(number) was dropped"
+                guard !isStrict else {
+                    throw pause(
+                        "in strict mode, \(text)", remedy: "read a variable instead",
+                        accepting: "reads the argument of the replayed write")
+                }
+                notes?.note(loss: text)
             }
             warn(marker)
         }

@@ -120,7 +120,8 @@ package struct HistoryReplay {
                     sequence: event.occurrence, value: isDropped ? [] : event.value ?? [], recordedAt: event.recordedAt)
                 run.checkpoints.insert(
                     Run.Checkpoint(
-                        count: event.occurrence + 1, value: record.value, recordedAt: event.recordedAt),
+                        count: event.occurrence + 1, value: record.value, recordedAt: event.recordedAt,
+                        dropped: isDropped ? event.occurrence + 1 : run.checkpoints[step.name]?.dropped ?? 0),
                     for: step.name)
                 journal.append([.append(CheckpointKey(run: owner, name: step.name), record)])
             case .message, .receipt, .reply, .awakeable: try run.restoreMessages(event)

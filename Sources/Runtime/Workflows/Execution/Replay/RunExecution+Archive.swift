@@ -1,4 +1,4 @@
-import FlotillaActors
+package import FlotillaActors
 import FlotillaIO
 import FlotillaRuns
 import FlotillaValues
@@ -70,7 +70,7 @@ extension RunExecution {
             guard let archive = recorded.archives?[record.key.name], archive.holds(record.key.occurrence) else {
                 return nil
             }
-            series = HistorySeries(name: StepArchive.series(of: record.key.name), end: archive.end)
+            series = HistorySeries(step: record.key.name, archive)
         case .checkpoint:
             guard let latest = recorded.checkpoints[record.key.name], record.key.occurrence < latest.count else {
                 return nil
@@ -86,7 +86,7 @@ extension RunExecution {
 
     func visitArchivedSteps(_ name: ByteText, _ archive: StepArchive, _ visit: (StepKey, Run.Step) -> Void) async throws
     {
-        let series = HistorySeries(name: StepArchive.series(of: name), end: archive.end)
+        let series = HistorySeries(step: name, archive)
         // Keeps a cancellation from being delivered before the function has started.
         state.withLock { $0.scheduler.beginRead() }
         defer { state.withLock { $0.scheduler.endRead() } }
@@ -134,23 +134,39 @@ extension RunExecution {
     private func page(of series: HistorySeries, from number: UInt64) async throws -> [CheckpointRecord] {
         do {
             if let remoteOwner { return try await remoteOwner.page(of: series.name, from: number) }
-            let key = CheckpointKey(run: recorded.checkpointRun(key, in: environment.group), name: series.name)
             return try await environment.checkpoints.page(
-                of: key, from: number, limit: Self.replayPage, until: series.end)
+                of: series, of: recorded.checkpointRun(key, in: environment.group), from: number, limit: Self.replayPage
+            )
         } catch let error as LogError {
-            // A replica that installs a snapshot gets no history for runs that have moved or been pruned since. Its own
-            // state does not show that yet, so this read goes through the leader.
-            if error.code == .damaged, !isDryRun {
-                let isStale = try? await environment.readMachine { [key, epoch, runID = recorded.runID] machine in
-                    machine.state.runs.read(key) { $0.runID != runID || $0.epoch != epoch || $0.status.isEndOfBody }
-                        ?? true
-                }
-                if isStale == true { throw halt(.lost) }
-                // The store works and lacks only this record, so the node's other runs can continue.
-                if isStale == false, environment.checkpoints.isWritable { throw stopForLostHistory(error) }
+            switch await cause(of: error) {
+            case .staleRun: throw halt(.lost)
+            case .lostRecord(let reason):
+                note(mismatch: reason)
+                throw halt(.mismatch)
+            case .store:
+                environment.logger.log(.error, "the history of checkpoints cannot be used: \(error)", metadata)
+                throw halt(.shutdown)
             }
-            environment.logger.log(.error, "the history of checkpoints cannot be used: \(error)", metadata)
-            throw halt(.shutdown)
         }
+    }
+
+    package enum HistoryFault {
+        case staleRun, store
+        /// The store works and lacks only this record, so the node's other runs can continue.
+        case lostRecord(reason: String)
+    }
+
+    /// Finds out why the run's history cannot be read. A lost record also makes the node's status warn.
+    package func cause(of error: LogError) async -> HistoryFault {
+        guard error.code == .damaged, !isDryRun else { return .store }
+        // A replica that installs a snapshot gets no history for runs that have moved or been pruned since. Its own
+        // state does not show that yet, so this read goes through the leader.
+        let isStale = try? await environment.readMachine { [key, epoch, runID = recorded.runID] machine in
+            machine.state.runs.read(key) { $0.runID != runID || $0.epoch != epoch || $0.status.isEndOfBody } ?? true
+        }
+        if isStale == true { return .staleRun }
+        guard isStale == false, environment.checkpoints.isWritable else { return .store }
+        environment.checkpoints.noteDamage(error)
+        return .lostRecord(reason: Self.reason(forLostHistory: error))
     }
 }

@@ -41,12 +41,11 @@ extension RunExecution {
         return haltForMismatch()
     }
 
-    func stopForLostHistory(_ error: LogError) -> CancellationError {
+    static func reason(forLostHistory error: LogError) -> String {
         let text =
             "history is missing: \(error.message). Replace the data of the run's node and resume the run. If every "
             + "replica lacks the record, terminate the run"
-        note(mismatch: text.cut(Self.textMax))
-        return halt(.mismatch)
+        return text.cut(textMax)
     }
 
     /// What kept the body from going on; nil where nothing did.
