@@ -203,3 +203,24 @@ async def test_a_fork_warns_that_it_keeps_the_cleanup_of_a_retried_failure():
         await run.retry()
         await run.result()
         assert "echo#0 out of order" in str((await (await run.fork("charge")).describe()).get("warnings"))
+
+
+@pytest.mark.parametrize("fails", [False, True])
+async def test_a_fork_keeps_the_answer_to_an_archived_or_failed_step(fails):
+    @flotilla.step
+    async def ask(token: str) -> str:
+        await node.resolve(token, "yes")
+        if fails:
+            raise ValueError("sent, but not confirmed")
+        return "x" * 40_000
+
+    @flotilla.workflow
+    async def approving():
+        answer = await flotilla.awakeable("approval")
+        await asyncio.gather(ask(answer.token), return_exceptions=True)
+        await echo(1)
+        return await answer.result()
+
+    async with node_with(approving) as node:
+        await (run := await node.start(approving)).result()
+        assert await (await run.fork("echo")).result(timeout=10) == "yes"

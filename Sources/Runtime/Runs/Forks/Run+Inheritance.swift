@@ -29,6 +29,18 @@ extension Run {
                 latest = max(latest, $1.recordedAt)
             }
         }
+        attempts.visit { if RecordKey(.step, $0).isEffect { latest = max(latest, $1.failedAt) } }
+        return latest
+    }
+
+    /// The time of the latest outcome before a moment that may have let the function continue.
+    func lastOutcomeAt(before moment: Int64) -> Int64 {
+        var latest = Int64.min
+        func note(_ time: Int64?) { if let time, time < moment { latest = max(latest, time) } }
+        steps.visit { if !$0.isReplayState { note($1.recordedAt) } }
+        attempts.visit { note($1.failedAt) }
+        timers.visit { note($1.firedAt) }
+        messages?.asks.visit { if messages?.isAnswer($0, awaitedFrom: moment) != true { note($1.recordedAt) } }
         return latest
     }
 
@@ -114,6 +126,12 @@ extension Run {
     }
 }
 
+extension ForkArchive {
+    func lastStepAt(before moment: Int64) -> Int64 {
+        series.lazy.flatMap(\.records).map(\.recordedAt).filter { $0 < moment }.max() ?? .min
+    }
+}
+
 extension WorkflowState {
     /// Copies the series that steps wrote to, up to the last inherited step. Later values are written again.
     mutating func inheritValues(
@@ -121,7 +139,7 @@ extension WorkflowState {
         _ context: ApplyContext
     ) {
         guard !archive.values.isEmpty else { return }
-        var end = archive.series.flatMap(\.records).map(\.recordedAt).filter { $0 < moment }.max() ?? .min
+        var end = archive.lastStepAt(before: moment)
         run.steps.visit { if !InnerKey.isInner($0) { end = max(end, $1.recordedAt) } }
         run.attempts.visit { end = max(end, $1.failedAt) }
         let owner = run.checkpointRun(key, in: context.group)

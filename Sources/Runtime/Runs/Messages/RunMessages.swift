@@ -198,11 +198,12 @@ package struct RunMessages: Sendable {
     }
 
     /// Hands a message to an ask.
-    package mutating func take(_ number: UInt64, for ask: StepKey, at time: Int64) {
+    /// - Parameter askedAt: the time of the request, if it is to be kept besides the position `time`.
+    package mutating func take(_ number: UInt64, for ask: StepKey, at time: Int64, askedAt: Int64? = nil) {
         let key = StepKey(ask.name.text, number)
         let bytes = messages.update(key) { message -> Int? in
             guard message.takenAt == nil else { return nil }
-            message.takenAt = time
+            message.takenAt = askedAt ?? time
             return message.content.byteCount
         }
         guard let bytes else { preconditionFailure("there is no message \(key)") }

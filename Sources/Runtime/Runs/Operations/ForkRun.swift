@@ -100,11 +100,14 @@ extension ForkRun: ReplicatedOperation {
             run.inheritReplayState(of: source, before: moment)
             run.inheritPositions(archive, before: moment, context)
             run.inheritChildren(of: source, origin.source, before: moment, context)
-            if let messages = source.messages, case let lastStepAt = run.lastEffectAt {
+            if let messages = source.messages {
+                let archivedAt = archive?.lastStepAt(before: moment) ?? .min
+                let lastStepAt = max(run.lastEffectAt, archivedAt)
                 let startedAt =
                     source.attempts[origin.step]?.startedAt ?? moment
                     &- (source.steps[origin.step]?.effort.duration ?? 0)
-                run.messages?.dropAnswers(after: startedAt, toAwakeablesAfter: lastStepAt)
+                let step = max(run.lastOutcomeAt(before: moment), archivedAt)..<moment
+                run.messages?.dropAnswers(after: startedAt, during: step, toAwakeablesAfter: lastStepAt)
                 run.messages?.inheritAnswers(from: messages, before: moment, lastStepAt: lastStepAt)
             }
             run.restartTimeouts(of: source, context)
@@ -250,10 +253,21 @@ extension Run {
 }
 
 extension RunMessages {
+    /// Whether a wait has got the answer to an awakeable, and the function first asked for that at or after a moment.
+    func isAnswer(_ ask: StepKey, awaitedFrom moment: Int64) -> Bool {
+        Mailbox(ask.name)?.kind == .awakeable && messages[StepKey(ask.name.text, 0)]?.takenAt ?? .min >= moment
+    }
+
     /// Removes the answers that came during the repeated step, if no inherited step can have sent their tokens.
-    fileprivate mutating func dropAnswers(after start: Int64, toAwakeablesAfter lastStepAt: Int64) {
+    /// - Parameters:
+    ///   - start: an estimate, which is too late by the time that the step's result took to reach the leader.
+    ///   - step: from the last outcome to the step's end. It counts for an answer that was awaited only afterwards.
+    fileprivate mutating func dropAnswers(
+        after start: Int64, during step: Range<Int64>, toAwakeablesAfter lastStepAt: Int64
+    ) {
         let late = asks.members.filter { key, ask in
-            ask.recordedAt > start
+            let isAwaitedLater = isAnswer(key, awaitedFrom: step.upperBound)
+            return (ask.recordedAt > start || isAwaitedLater && step.contains(ask.recordedAt))
                 && Mailbox(key.name)?.awakeable.flatMap { awakeables[$0] }?.createdAt ?? .min > lastStepAt
         }
         guard !late.isEmpty else { return }

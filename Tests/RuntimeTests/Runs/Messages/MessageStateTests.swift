@@ -178,6 +178,21 @@ struct MessageStateTests {
         #expect(try bench.apply([Self.sending("1", from: "id", 1)]).result?.wasDone == false)
     }
 
+    @Test("a fork keeps an answer just before its step only if the function had received it", arguments: [false, true])
+    func answerBeforeFork(isReceived: Bool) throws {
+        var bench = try bench()
+        let (address, key, step) = (Bench.address("a"), StepKey("approval", 0), StepKey("ask", 0))
+        let ends = [Self.take(0, box: Mailbox(awakeable: key)), .recordStep(address, step, value: [49])]
+        let origin = ForkRun.Origin(source: address, step: step)
+        let start = WorkflowOperation.StartRun(
+            workflowID: "b", runID: RunID(high: 7, low: 2), type: Bench.type, input: [], contentType: "")
+        try bench.run(.message(.createAwakeable(address, key, secret: [1])), epoch: 1)
+        try bench.run(.message(.complete(address, key, secret: [1], .value([49]))))
+        for operation in isReceived ? ends : ends.reversed() { try bench.run(operation, epoch: 1) }
+        try bench.run(.fork(ForkRun(origin: origin, start: start)))
+        #expect(bench.machine.run("b")?.messages?.messages.count == (isReceived ? 1 : 0))
+    }
+
     @Test("an awakeable is completed once, by whoever knows its secret, and every wait finds the same")
     func awakeables() throws {
         var bench = try bench()

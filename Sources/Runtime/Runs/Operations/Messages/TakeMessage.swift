@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 package import FlotillaValues
 
@@ -54,7 +55,10 @@ extension MessageOperation.Take: ReplicatedOperation {
                 guard !isDue || run.semantics == .v1 else { return result }
                 // The place of a message is its arrival, whenever the body asks for it.
                 let place = run.lastPlace == 0 ? context.time : message.sentAt
-                run.withMessages { $0.take(next, for: ask, at: place) }
+                // A fork needs to know which steps had ended when the function asked for an answer.
+                let isAnswer = box.kind == .awakeable && context.featureLevel >= FeatureLevel.release4
+                let askedAt = isAnswer ? max(place, run.lastPlace) : nil
+                run.withMessages { $0.take(next, for: ask, at: place, askedAt: askedAt) }
                 run.noteReceipt(context)
                 result.messages = MessageResult(receipt: run.messages?.receipt(of: ask))
             } else if isDue {
