@@ -86,12 +86,16 @@ package struct CheckpointVerification {
 
         func compare(_ run: Run, _ id: RunKey) {
             let owner = run.checkpointRun(id, in: group.replica.group)
-            compareSteps(of: run, id, owner)
             let all = run.historySeries.map { (series: $0, key: CheckpointKey(run: owner, name: $0.name)) }
-            if !all.isEmpty, all.allSatisfy({ ends[$0.key] == nil }), tail.mayRemove(run, id) {
+            // A restart may have appended the later records again, and not yet repeated the removal.
+            let isGone = all.allSatisfy { series, key in
+                ends[key] == nil || gaps[key]?.first.map { $0.lowerBound == 0 && $0.upperBound >= series.end } == true
+            }
+            if !all.isEmpty, isGone, tail.mayRemove(run, id) {
                 uncheckedRuns += 1
                 return
             }
+            compareSteps(of: run, id, owner)
             for (series, key) in all {
                 if series.archive == nil, let first = gaps[key]?.first?.upperBound, first > series.first {
                     damaged("records \(series.first) to \(first - 1) of '\(key.name)' of \(id) are missing")

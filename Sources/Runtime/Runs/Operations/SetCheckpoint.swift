@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaIO
 package import FlotillaValues
 
@@ -48,7 +49,8 @@ extension WorkflowOperation.SetCheckpoint: ReplicatedOperation {
         var dropped: Range<UInt64> = 0..<0
         let result = try state.withOwnedRun(address, context) { run throws(Refused) in
             owner = run.checkpointRun(key, in: context.group)
-            let (count, kept) = run.checkpoints[checkpoint.name].map { ($0.count, $0.dropped) } ?? (0, 0)
+            let (count, kept, first) =
+                run.checkpoints[checkpoint.name].map { ($0.count, $0.dropped, $0.first) } ?? (0, 0, 0)
             guard checkpoint.occurrence >= count else { return OperationResult(wasDone: true) }
             guard checkpoint.occurrence == count else {
                 throw Refused(
@@ -57,7 +59,9 @@ extension WorkflowOperation.SetCheckpoint: ReplicatedOperation {
             place = run.placeWithoutProgress(context)
             dropped = kept..<max(kept, keeping == 0 || keeping > count ? 0 : count + 1 - keeping)
             run.checkpoints.insert(
-                Run.Checkpoint(count: count + 1, value: value, recordedAt: place, dropped: dropped.upperBound),
+                Run.Checkpoint(
+                    count: count + 1, value: value, recordedAt: place,
+                    first: context.featureLevel >= FeatureLevel.release4 ? first : 0, dropped: dropped.upperBound),
                 for: checkpoint.name)
             return OperationResult()
         }
