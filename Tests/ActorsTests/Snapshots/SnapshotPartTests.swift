@@ -123,7 +123,7 @@ import Testing
     }
 
     @Test("a fetch deletes the snapshots that it replaces, and keeps the installed one")
-    func replaced() throws {
+    func uninstalled() throws {
         let store = StoreUnderTest(MemoryFileSystem())
         _ = try store { try $0.open(for: RecoveredLog()) }
         for id in [sampleID(4), sampleID(6), sampleID(8)] { _ = try store { try $0.save(sampleState(40), as: id) } }
