@@ -145,6 +145,9 @@ class Run(Generic[Out]):
         decode, start = decoder(type), None
         while True:
             page = await self._session.request("GET", self._path("checkpoints", key), query={"from": start})
+            if page["checkpoints"] and page["checkpoints"][0]["number"] != start:
+                # The run has dropped the earlier pages meanwhile.
+                values.clear()
             values += [decoded(decode, each["value"], f"checkpoint '{key}'") for each in page["checkpoints"]]
             if not page["checkpoints"] or (start := page.get("next")) is None:
                 return values

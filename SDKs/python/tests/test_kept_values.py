@@ -10,7 +10,7 @@ import pytest
 import flotilla
 from flotilla import testing
 from flotilla.errors import InvalidInput, InvalidPage
-from support import node_with, redeploy, result_of, stock_node, until_paused, until_waiting
+from support import node_with, redeploy, result_of, stock_node, until, until_paused, until_waiting
 from test_workers import worker_with
 
 pytestmark = pytest.mark.flotilla
@@ -221,3 +221,20 @@ async def test_a_step_of_a_fork_is_not_retried_for_a_dropped_value() -> None:
         with pytest.raises(flotilla.FlotillaError, match="dropped before the fork"):
             await (await run.fork("page#1")).result()
         assert len(attempts) == 4
+
+
+async def test_a_reader_of_checkpoints_gets_no_gap_and_no_empty_page_while_values_are_dropped() -> None:
+    @flotilla.workflow
+    async def counting() -> None:
+        for number in range(3000):
+            await flotilla.checkpoint("many", number, keep_last=150)
+            await flotilla.checkpoint("few", number, keep_last=3)
+
+    async with node_with(counting) as node:
+        run = await node.start(counting, id="a")
+        values = await until(lambda: run.checkpoints("few", int))
+        while values[-1] < 2999:
+            values = await run.checkpoints("many", int)
+            assert values == list(range(values[0], values[-1] + 1))
+            page = await node.request("GET", "/v1/workflows/a/checkpoints/few", query={"limit": 1})
+            assert len(page["checkpoints"]) == 1

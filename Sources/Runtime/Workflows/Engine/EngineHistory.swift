@@ -17,19 +17,20 @@ extension WorkflowEngine {
         let key = RunKey(defaultNamespace, id)
         let run = try await recordedRun(key)
         let checkpoint = run.checkpoints[ByteText(name)]
-        let (start, count) = (max(start, checkpoint?.first ?? 0, checkpoint?.dropped ?? 0), checkpoint?.count ?? 0)
-        let owner = run.checkpointRun(key, in: environment.group)
-        var records = try await readingHistory(of: run, key) { journal in
-            try await journal.page(
-                of: CheckpointKey(run: owner, name: ByteText(name)), from: start,
-                limit: max(1, min(limit, WorkflowLimits.listLimitMax)), until: count)
+        let (limit, count) = (max(1, min(limit, WorkflowLimits.listLimitMax)), checkpoint?.count ?? 0)
+        let series = CheckpointKey(run: run.checkpointRun(key, in: environment.group), name: ByteText(name))
+        var next = max(start, checkpoint?.first ?? 0, checkpoint?.dropped ?? 0)
+        var (records, size) = ([CheckpointRecord](), limit)
+        // The run may have dropped more values since its state was read, and an empty page would look like the end.
+        while let checkpoint, records.isEmpty, next < count {
+            var page = try await readingHistory(of: run, key) { journal in
+                try await journal.page(of: series, from: next, limit: size, until: count)
+            }
+            let end = next + UInt64(page.count)
+            if end == count, page.last?.value.isEmpty == true { page[page.count - 1].value = checkpoint.value }
+            records = Array(page.filter { !$0.value.isEmpty }.prefix(limit))
+            (next, size) = (records.last.map { $0.sequence + 1 } ?? end, WorkflowLimits.listLimitMax)
         }
-        let next = start + UInt64(records.count)
-        // The run may have dropped more values since its state was read.
-        if let latest = checkpoint, next == count, records.last?.value.isEmpty == true {
-            records[records.count - 1].value = latest.value
-        }
-        records.removeAll { $0.value.isEmpty }
         return CheckpointPage(
             checkpoints: records.map {
                 CheckpointPage.Checkpoint(

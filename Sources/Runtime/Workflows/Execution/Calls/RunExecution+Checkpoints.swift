@@ -93,7 +93,7 @@ extension RunExecution {
             environment.logger.log(
                 .warning,
                 "checkpoint '\(write.name.text.printable)' keeps more than \(count) values, because the workflow function "
-                    + "reads it or shares it with steps; read a variable instead, and give steps their own key",
+                    + "reads it, or shares it among branches or with steps; read a variable instead, and give each writer its own key",
                 metadata)
         }
         return count == Self.keepingOfNode ? Self.keepingOfNode | needed : max(count, needed)
