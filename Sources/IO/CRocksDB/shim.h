@@ -8,6 +8,7 @@
     X(block_based_options_create) \
     X(block_based_options_destroy) \
     X(block_based_options_set_block_cache) \
+    X(block_based_options_set_block_size_deviation) \
     X(cache_create_lru) \
     X(cache_destroy) \
     X(close) \

@@ -25,6 +25,8 @@ struct OptionSettings {
         cache = functions.cache_create_lru(wanted.cacheBytes)!
         table = functions.block_based_options_create()!
         functions.block_based_options_set_block_cache(table, cache)
+        // A large value gets a block of its own, so a read of its neighbour neither pays for it nor fails at its damage.
+        functions.block_based_options_set_block_size_deviation(table, 99)
         options = functions.options_create()!
         functions.options_set_block_based_table_factory(options, table)
         functions.options_set_create_if_missing(options, 1)

@@ -36,7 +36,7 @@ extension WorkflowOperation.PruneRun: ReplicatedOperation {
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let key = RunKey(context.namespace, workflowID)
-        guard let run = state.runs[key] else {
+        guard let run = state.runs.outline(key) else {
             try state.freeRememberedID(key, context)
             return OperationResult(prunedCount: 1)
         }

@@ -16,6 +16,8 @@ extension WorkflowStateMachine: PagedStateMachine {
 
     private func storedRuns(neededBy command: borrowing DecodedCommand) -> [StoredRuns.Entry] {
         guard let first = command.first else { return [] }
+        // The outline is enough, so a run can be deleted although its row is damaged.
+        if case .pruneRun = first, command.others.isEmpty { return [] }
         var entries = state.storedRuns(neededBy: first, command.context)
         for operation in command.others { entries += state.storedRuns(neededBy: operation, command.context) }
         return entries

@@ -7,19 +7,21 @@ import Testing
 @testable import RuntimeTestSupport
 
 @Suite struct StoreVerificationTests {
-    @Test("a corrupt row is found although no snapshot names it", arguments: [false, true])
-    func corruptRow(isDeleted: Bool) throws {
+    /// - Parameter body: gets a store whose first file has wrong bytes in its middle.
+    private func withDamage(
+        sizes: [Int], deleting deleted: [Range<UInt64>] = [], _ body: (RocksDBCheckpointStore) throws -> Void
+    ) throws {
         let (directory, files) = (temporaryPath(), PosixFileSystem())
         try files.createDirectory(directory)
         defer { removeTree(directory) }
         var random = SeededGenerator(seed: 1)
-        let rows = (0..<400).map { number in
-            StoredRow(number: UInt64(number), bytes: (0..<1_000).map { _ in UInt8(truncatingIfNeeded: random.next()) })
+        let rows = sizes.enumerated().map { number, size in
+            StoredRow(number: UInt64(number), bytes: (0..<size).map { _ in UInt8(truncatingIfNeeded: random.next()) })
         }
         let store = try RocksDBCheckpointStore(directory: directory)
         try store.apply([.putRows(.underTest, rows)])
         try store.sync()
-        if isDeleted { try store.apply([.removeRows(.underTest, [10..<390])]) }
+        try store.apply([.removeRows(.underTest, deleted)])
         try store.sync()
         try store.verify()
         store.close()
@@ -30,7 +32,22 @@ import Testing
         try file.write(Array(repeating: 0, count: 64), at: file.size / 2)
         let damaged = try RocksDBCheckpointStore(directory: directory, isReadOnly: true)
         defer { damaged.close() }
-        let error = #expect(throws: LogError.self) { try damaged.verify() }
-        #expect(error?.code == .damaged)
+        try body(damaged)
+    }
+
+    @Test("a corrupt row is found although no snapshot names it", arguments: [false, true])
+    func corruptRow(isDeleted: Bool) throws {
+        try withDamage(sizes: Array(repeating: 1_000, count: 400), deleting: isDeleted ? [10..<390] : []) { store in
+            let error = #expect(throws: LogError.self) { try store.verify() }
+            #expect(error?.code == .damaged)
+        }
+    }
+
+    @Test("the neighbours of a large corrupt row can be read")
+    func neighbours() throws {
+        try withDamage(sizes: [100, 30_000, 100]) { store in
+            let sizes = [0, 1, 2].map { (number: UInt64) in try? store.row(number, of: .underTest)?.count }
+            #expect(sizes == [100, nil, 100])
+        }
     }
 }
