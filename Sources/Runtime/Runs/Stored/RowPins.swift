@@ -60,7 +60,9 @@ final class RowPins: Sendable {
         }
         guard let oldest, oldest.manifest.next > 0 else { return }
         oldest.journal.tidy { [self] store throws(LogError) in
-            if !hasStopped { try Self.sweep(store, upTo: oldest) }
+            // The pin is chosen only now. A waiting sweep that held one would keep its rows from the next sweep.
+            guard let pin = held.withLock({ $0.lazy.compactMap(\.pin).first }), !hasStopped else { return }
+            try Self.sweep(store, upTo: pin)
         }
     }
 

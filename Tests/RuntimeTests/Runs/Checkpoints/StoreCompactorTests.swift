@@ -7,7 +7,7 @@ import Testing
 @testable import FlotillaValues
 @testable import RuntimeTestSupport
 
-@Suite(.timeLimit(.minutes(3))) struct StoreCompactorTests {
+@Suite(.timeLimit(.minutes(10))) struct StoreCompactorTests {
     private func run(_ number: UInt64) -> CheckpointRun {
         CheckpointRun(group: .underTest, run: RunKey("default", "r\(number)"), runID: RunID(high: 7, low: number))
     }

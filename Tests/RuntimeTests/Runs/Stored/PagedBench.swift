@@ -17,10 +17,10 @@ final class PagedBench {
 
     var state: WorkflowState { machine.state }
 
-    init(store: any CheckpointStore = MemoryCheckpointStore()) {
+    init(store: any CheckpointStore = MemoryCheckpointStore(), worker: any Worker = CallerWorker()) {
         self.store = store
         let journal = CheckpointJournal(
-            worker: CallerWorker(), loop: CallerLoop(), logger: .silent,
+            worker: worker, rowWorker: CallerWorker(), loop: CallerLoop(), logger: .silent,
             onBlockingRead: { Issue.record("a run was not prefetched") }, makeStore: { store })
         machine = WorkflowStateMachine(group: .underTest, checkpoints: journal)
     }

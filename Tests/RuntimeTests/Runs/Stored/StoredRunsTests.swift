@@ -114,7 +114,28 @@ import Testing
         #expect(try bench.rowCount() == 0)
     }
 
-    @Test("a row that has changed is an error, and never a missing run")
+    @Test("a sweep that still waits keeps no rows from the sweep of the next snapshot")
+    func waitingSweep() throws {
+        final class BusyWorker: Worker {
+            let waiting = Lock<[@Sendable () -> Void]>([])
+            func submit(_ work: @escaping @Sendable () -> Void, then _: @escaping @Sendable () -> Void, on _: any Loop)
+            {
+                waiting.withLock { $0.append(work) }
+            }
+            func shutdown() async {}
+        }
+        let worker = BusyWorker()
+        let bench = PagedBench(worker: worker)
+        try bench.fill(1...10)
+        for count in [5, 0] {
+            try bench.apply(.pruneFinished(keeping: WorkflowRetention(age: nil, count: count), limit: 1_000))
+            bench.snapshot()
+        }
+        for work in worker.waiting.withLock({ exchange(&$0, with: []) }) { work() }
+        #expect(try bench.rowCount() == 0)
+    }
+
+    @Test("a row that has changed is an error and never a missing run, until its run is pruned")
     func damage() throws {
         let bench = PagedBench()
         try bench.fill(1...2)
@@ -124,6 +145,9 @@ import Testing
         #expect(throws: LogError.self) { try bench.apply(Bench.start("r1")) }
         #expect(throws: LogError.self) { try bench.backup() }
         #expect(throws: ApplyError.self) { try PagedBench().restart(from: snapshot) }
+        try bench.apply(.pruneRun(workflowID: "r1"))
+        #expect(bench.state.runs.count == 1)
+        _ = try bench.backup()
     }
 
     @Test("a lagging member fetches rows and their history in pieces, and keeps them for a newer snapshot")
