@@ -56,12 +56,12 @@ final class RowPins: Sendable {
         let oldest = held.withLock { held in
             for place in held.indices where held[place].snapshot?.index ?? index < index { held[place].snapshot = nil }
             held.removeAll { $0.pin == nil }
-            return held.lazy.compactMap(\.pin).first
+            return held.compactMap(\.pin).first
         }
         guard let oldest, oldest.manifest.next > 0 else { return }
         oldest.journal.tidy { [self] store throws(LogError) in
             // The pin is chosen only now. A waiting sweep that held one would keep its rows from the next sweep.
-            guard let pin = held.withLock({ $0.lazy.compactMap(\.pin).first }), !hasStopped else { return }
+            guard let pin = held.withLock({ $0.compactMap(\.pin).first }), !hasStopped else { return }
             try Self.sweep(store, upTo: pin)
         }
     }
