@@ -105,7 +105,9 @@ def _queries(filter: RunFilter) -> list[Document]:
     if "workflow" in given:
         given["type"] = identify(given.pop("workflow"), None)[0]
     # Programs for version 0.2.0 store str(value), and filter by the value.
-    texts = [sorted({assignment(name, value), f"{name}={value}"}) for name, value in given.pop("attributes", {}).items()]
+    texts = [
+        sorted({assignment(name, value), f"{name}={value}"}) for name, value in given.pop("attributes", {}).items()
+    ]
     return [members(given | {"attribute": list(choice)}) for choice in itertools.product(*texts)]
 
 

@@ -90,4 +90,8 @@ async def test_a_filter_finds_an_attribute_whether_or_not_it_was_stored_as_forma
         assert await node.count_runs(attributes={"at": noon}) == 3
         assert await node.count_runs(attributes={"at": str(noon)}) == 2
         assert [run["id"] async for run in node.list_runs(attributes={"at": noon})] == ["a", "b", "c"]
-        assert [run["id"] async for run in node.list_runs(attributes={"at": noon}, newest_first=True)] == ["c", "b", "a"]
+        assert [run["id"] async for run in node.list_runs(attributes={"at": noon}, newest_first=True)] == [
+            "c",
+            "b",
+            "a",
+        ]
