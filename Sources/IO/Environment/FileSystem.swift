@@ -41,7 +41,7 @@ public struct DiskRoom: Hashable, Sendable {
     /// Work that takes space before it frees any.
     package enum Use { case snapshot, fetchedRows, fetchedSnapshot, compaction }
 
-    /// Whether work may go on inside the reserve. Each kind leaves room for the work that can undo it, and for a restart.
+    /// Whether work may continue inside the reserve. Each kind leaves space for the work that can undo it, and for a restart.
     package func allows(_ use: Use) -> Bool {
         let compactionBytes: UInt64 = 12 << 20
         return switch use {

@@ -198,7 +198,7 @@ package struct RunMessages: Sendable {
     }
 
     /// Hands a message to an ask.
-    /// - Parameter askedAt: the time of the request, if it is to be kept besides the position `time`.
+    /// - Parameter askedAt: the time of the run's last record. It becomes `takenAt` instead of the position `time`.
     package mutating func take(_ number: UInt64, for ask: StepKey, at time: Int64, askedAt: Int64? = nil) {
         let key = StepKey(ask.name.text, number)
         let bytes = messages.update(key) { message -> Int? in
