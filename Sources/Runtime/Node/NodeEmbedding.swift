@@ -2,6 +2,7 @@ package import FlotillaAPI
 import FlotillaIO
 import FlotillaRouting
 import FlotillaValues
+package import FlotillaWorkflows
 
 extension Node {
     /// The HTTP API for the program that this node is part of, which may do everything.
@@ -13,6 +14,11 @@ extension Node {
 
     /// Gives this node's runs to other nodes while its workflow code does not respond. Repeat the call meanwhile.
     package func setStalled(_ isStalled: Bool) { current?.engines.setStalled(isStalled) }
+
+    /// Makes starts wait behind the backlog of the workflow code. Call it once the node is ready.
+    package func paceStarts(by backlog: HostBacklog) {
+        current?.engines.context.backlog.withLock { $0 = backlog }
+    }
 }
 
 /// The network of a node that no peer can connect to.

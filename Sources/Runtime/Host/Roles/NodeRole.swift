@@ -122,6 +122,7 @@ final class NodeRole: HostRole, RequestTarget {
             ])
             return Frame(kind: .ready, options: facts.canonicalBytes)
         }
+        node.paceStarts(by: HostBacklog(of: Set(workflows.map(\.type.name)), mark: session.pipe.markBacklog))
         current.withLock { $0 = node }
         session.pipe.send(ready(isNode: true))
         do {

@@ -12,7 +12,7 @@ final class HostPipe: Sendable {
         var output: [UInt8] = []
         /// How much of `output` the host has taken.
         var taken = 0
-        var jobs: [Job] = []
+        var jobs: ArraySlice<Job?> = []
         var isExchanging = false
         var isSignalled = false
         /// The host runs no more jobs.
@@ -22,6 +22,13 @@ final class HostPipe: Sendable {
         var exchanges: UInt64 = 0
 
         var hasWork: Bool { taken < output.count || !jobs.isEmpty || isFinished }
+
+        /// A slice keeps what it has dropped, so the job is cleared first.
+        mutating func takeJob() -> Job? {
+            guard !jobs.isEmpty else { return nil }
+            defer { jobs.removeFirst() }
+            return jobs[jobs.startIndex].take()
+        }
 
         /// - Returns: whether the caller must wake the host.
         mutating func claimSignal() -> Bool {
@@ -35,6 +42,8 @@ final class HostPipe: Sendable {
     private static let slice: Duration = .milliseconds(1)
     /// Log lines are dropped while the host has this much to take.
     private static let backlogMax = 8 << 20
+    /// With so many waiting jobs, the host is behind its runs.
+    private static let jobsOfBacklog = 256
 
     let signal: WakeSignal
     /// Whether the host has asked for values as they were written.
@@ -74,13 +83,21 @@ final class HostPipe: Sendable {
         if isAbandoned { Pool.execute(work) }
     }
 
+    /// - Returns: a promise that is fulfilled after the jobs that wait now; nil if they are few.
+    func markBacklog() -> Promise<Void>? {
+        guard state.withLock({ $0.jobs.count }) >= Self.jobsOfBacklog else { return nil }
+        let mark = Promise<Void>()
+        execute { mark.fulfill(()) }
+        return mark
+    }
+
     /// Leaves all jobs to the pool from now on.
     func abandon() {
         let jobs = state.withLock { state in
             state.isAbandoned = true
             return exchange(&state.jobs, with: [])
         }
-        for job in jobs { Pool.execute(job.work) }
+        for case let job? in jobs { Pool.execute(job.work) }
     }
 
     /// A number that stays the same for as long as the host ignores its work; nil if it has none.
@@ -127,17 +144,11 @@ final class HostPipe: Sendable {
 
     private func runJobs() {
         var end: ContinuousClock.Instant?
-        while case let jobs = state.withLock({ exchange(&$0.jobs, with: []) }), !jobs.isEmpty {
+        while let job = state.withLock({ $0.takeJob() }) {
             let deadline = end ?? .now + Self.slice
             end = deadline
-            for (index, job) in jobs.enumerated() {
-                job.work()
-                guard ContinuousClock.now >= deadline else { continue }
-                state.withLock { $0.jobs.insert(contentsOf: jobs[(index + 1)...], at: 0) }
-                // `abandon` may have missed them.
-                if state.withLock({ $0.isAbandoned }) { abandon() }
-                return
-            }
+            job.work()
+            if ContinuousClock.now >= deadline { return }
         }
     }
 }

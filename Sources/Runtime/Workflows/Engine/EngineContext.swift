@@ -53,6 +53,7 @@ package final class EngineContext: Sendable {
     package let isDrained = Lock(false)
     /// Set while this node's workflow code does not respond: the node takes no runs that other nodes can execute.
     package let isStalled = Lock(false)
+    package let backlog = Lock<HostBacklog?>(nil)
     /// What the tasks of runs that rest have left: some 20 KiB each.
     package let freed = FreedMemory(few: 100, many: 4_096)
 

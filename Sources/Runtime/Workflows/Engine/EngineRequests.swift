@@ -143,6 +143,7 @@ extension WorkflowEngine {
         try addOptions(of: request.start, to: &start)
         setLimits(of: &start)
         let result = try await admitting(input.count + (start.signal?.value.count ?? 0)) { [environment, start] in
+            if let turn = environment.context.turn(for: request.start) { try await environment.context.wait(for: turn) }
             do {
                 let result = try environment.result(
                     of: try await environment.client.propose(

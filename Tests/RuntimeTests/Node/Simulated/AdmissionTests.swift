@@ -204,4 +204,22 @@ import Testing
             }
         }
     }
+
+    @Test("a start waits for the host's backlog for up to a second, unless it goes into a queue")
+    func backlog() async throws {
+        try await withSimulation(seed: 1, nodes: 1, workflows: [Self.other]) { simulation in
+            let (node, mark) = (try simulation.node(1), Promise<Void>())
+            try await node.setQueue("q", .init(concurrency: 1))
+            node.paceStarts(by: HostBacklog(of: ["other"]) { mark })
+            func seconds(toStart id: String, queue: String? = nil) async throws -> Int64 {
+                let begin = simulation.world.now
+                try await node.start(Self.other, id: id, input: 0, options: .init(queue: queue))
+                return begin.duration(to: simulation.world.now).components.seconds
+            }
+            #expect(try await seconds(toStart: "queued", queue: "q") == 0)
+            #expect(try await seconds(toStart: "behind") == 1)
+            mark.fulfill(())
+            #expect(try await seconds(toStart: "caught up") == 0)
+        }
+    }
 }
