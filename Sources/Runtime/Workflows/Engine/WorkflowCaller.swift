@@ -26,15 +26,21 @@ package final class WorkflowCaller: Sendable {
         UpdateOutcome?
     /// - Returns: nil when the time is over.
     package typealias End = @Sendable (_ id: String, _ timeout: Duration?) async throws -> WorkflowOutcome?
-    private let call = Lock<Call?>(nil)
-    private let end = Lock<End?>(nil)
 
-    package func set(_ call: @escaping Call) { self.call.withLock { $0 = call } }
-    package func set(end: @escaping End) { self.end.withLock { $0 = end } }
+    /// A bare closure in a `Lock` would gain a thunk with each access.
+    private struct Routes {
+        var call: Call?
+        var end: End?
+    }
+
+    private let routes = Lock(Routes())
+
+    package func set(_ call: @escaping Call) { routes.withLock { $0.call = call } }
+    package func set(end: @escaping End) { routes.withLock { $0.end = end } }
 
     /// Waits for the end of another run, wherever that is.
     package func outcome(of id: String) async throws -> WorkflowOutcome {
-        let reach = end.withLock { $0 }
+        let reach = routes.withLock { $0 }.end
         guard let outcome = try await reach?(id, nil) else {
             throw WorkflowError(.unavailable, "this node cannot reach other workflows yet")
         }
@@ -44,7 +50,7 @@ package final class WorkflowCaller: Sendable {
     package func update(
         _ shared: SharedWorkflow, _ name: String, _ input: [UInt8], updateID: String
     ) async throws -> UpdateOutcome {
-        let reach = call.withLock { $0 }
+        let reach = routes.withLock { $0 }.call
         guard let outcome = try await reach?(shared, name, input, updateID) else {
             throw WorkflowError(.unavailable, "this node cannot reach other workflows yet")
         }

@@ -34,7 +34,7 @@ struct WorkflowWorkerProgram: Sendable {
     }
 
     private func run(_ stream: StreamWorker) async throws {
-        embedding?.stallHandler.withLock { $0 = { stream.setStalled($0) } }
+        embedding?.worker.withLock { $0 = stream }
         try await withThrowingDiscardingTaskGroup { group in
             defer { group.cancelAll() }
             group.addTask(executorPreference: LoopTaskExecutor(code.loop)) {
