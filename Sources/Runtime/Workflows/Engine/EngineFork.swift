@@ -106,7 +106,13 @@ extension WorkflowEngine {
                 }
                 found.series.append(series)
             }
-            for (name, latest) in written {
+            // A step can read a checkpoint, so those come before the streams, and none is left out.
+            var inherited = InheritedCheckpoints(of: source, for: found, room: room)
+            for (name, latest) in written where !StreamKey.isStream(name) {
+                try await inherited.read(CheckpointKey(run: owner, name: name), count: latest.count, from: journal)
+            }
+            (found.values, room) = (inherited.series, inherited.room)
+            for (name, latest) in written where StreamKey.isStream(name) {
                 var series = ForkArchive.Series(name: name, end: latest.count)
                 let roomBefore = room
                 while !series.isCut, series.records.count < series.end, room >= 0 {

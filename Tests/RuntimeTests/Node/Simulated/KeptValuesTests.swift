@@ -193,4 +193,30 @@ import Testing
             #expect(String(describing: error).contains("was dropped before the fork"))
         }
     }
+
+    @Test("a fork gets the last values of checkpoints whose whole history does not fit")
+    func largeFork() async throws {
+        let workflow = Workflow("large", version: 1) { (_: Int, context: WorkflowContext) async throws -> Int in
+            @Sendable func write(_ key: String, _ numbers: Range<Int>) async throws {
+                for number in numbers {
+                    try await context.checkpoint(key, String(repeating: "x", count: 900_000 + number))
+                }
+            }
+            try await context.step("first") { _ in
+                try await write("a", 0..<8)
+                try await write("b", 0..<2)
+            }
+            return try await context.step("second") { _ in
+                var total = 0
+                for key in ["a", "b"] { total += try await context.checkpoint(key, as: String.self)?.utf8.count ?? 0 }
+                try await write("b", 2..<11)
+                return total
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [workflow]) { simulation in
+            #expect(try await simulation.submit(workflow, id: "a", input: 0).result() == 1_800_008)
+            _ = try await simulation.node(1).fork("a", from: "second", occurrence: 0, id: "fork")
+            #expect(try await simulation.result(of: "fork", as: Int.self) == 1_800_008)
+        }
+    }
 }
