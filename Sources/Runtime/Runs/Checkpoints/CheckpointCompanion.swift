@@ -12,7 +12,7 @@ package final class CheckpointCompanion: StateCompanion {
         var needs: [HistoryNeed]
     }
 
-    /// An answer takes so many bytes, or one record.
+    /// An answer takes so many bytes of values and as many of keys, or one record.
     private static let answerBytesMax = 1 << 20
 
     private let group: GroupID
@@ -158,7 +158,9 @@ package final class CheckpointCompanion: StateCompanion {
             for need in needs {
                 let room = Self.answerBytesMax - writer.bytes.count
                 guard room > 0 else { break }
-                let limit = Int(clamping: need.count - min(need.from, need.count))
+                // Each record is sent with its key, which can be far larger than its value.
+                let fitting = max(1, room / (need.key.bytes.count + 32))
+                let limit = min(fitting, Int(clamping: need.count - min(need.from, need.count)))
                 let records = try store.history(of: need.key, from: need.from, limit: limit, bytesMax: room)
                     .filter { $0.sequence < need.count }
                 for record in records {

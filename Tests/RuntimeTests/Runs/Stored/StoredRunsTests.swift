@@ -150,6 +150,24 @@ import Testing
         _ = try bench.backup()
     }
 
+    @Test("a lagging member gets many tiny values of a long ID in small answers")
+    func fetchOfTinyValues() throws {
+        let (source, target, id) = (PagedBench(), PagedBench(), String(repeating: "r", count: 500))
+        try source.apply(Bench.register(1))
+        try source.apply(Bench.start(id))
+        for count: UInt64 in 0..<5_000 {
+            try source.apply(.setCheckpoint(Bench.address(id), StepKey("c", count), value: [49]), epoch: 1)
+        }
+        let (asking, answering) = (try #require(target.machine.companion), try #require(source.machine.companion))
+        let snapshot = source.snapshot()
+        while let question = try asking.question(for: snapshot, formatVersion: WorkflowSnapshot.formatVersion) {
+            let answer = try answering.answer(to: question)
+            #expect(answer.count < 2 << 20)
+            try asking.take(answer)
+        }
+        #expect(try target.store.scan(.underTest).next(bytesMax: .max).count == 5_000)
+    }
+
     @Test("a lagging member fetches rows and their history in pieces, and keeps them for a newer snapshot")
     func fetch() throws {
         let (source, target) = (PagedBench(), PagedBench())
