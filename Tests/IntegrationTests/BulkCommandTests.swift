@@ -18,7 +18,7 @@ struct BulkCommandTests {
             }
             for words in [
                 ["--all", "--type", ""], ["--all", "--attributes", ""], ["--all", "--status", "running,"],
-                ["--all", "a-1"], ["--type", "sample_words"], [],
+                ["--all", "--attribute-prefixes", "a=b,"], ["--all", "a-1"], ["--type", "sample_words"], [],
             ] {
                 #expect(try await desk.run(["workflow", "cancel", "--yes"] + words).code == .exited(64), "\(words)")
             }

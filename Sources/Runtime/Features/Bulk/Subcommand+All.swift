@@ -46,7 +46,7 @@ extension Subcommand {
             // An empty value is usually an unset variable, and must not select everything.
             for option in filter where option.placeholder != nil {
                 let parts = options.string(option.name)?.split(separator: ",", omittingEmptySubsequences: false) ?? []
-                let isList = ["attributes", "status"].contains(option.name)
+                let isList = option.name == "status" || option.name.hasPrefix("attribute")
                 if parts == [""] || (isList && parts.contains("")) {
                     throw options.fail("--\(option.name) has an empty value")
                 }
