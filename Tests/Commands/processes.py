@@ -68,6 +68,7 @@ class Process:
                 cwd=Settings.scratch,
                 env=inherited | (variables or {}),
             )
+        self.pid = self._process.pid
 
     def __str__(self):
         return f"{self.executable} {' '.join(self.words)}\nexit status: {self.status}\n{self.output}{self.errors}"

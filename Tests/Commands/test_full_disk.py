@@ -6,13 +6,15 @@ import re
 import shutil
 import subprocess
 import urllib.error
+from pathlib import Path
 
-from fleet import Client, CommandTest, new_directory, serve
+from fleet import Client, CommandTest, Node, new_directory, serve
 from processes import Settings, eventually
 
 
 class FullDisk(CommandTest):
-    def test_a_prune_frees_it_although_the_active_runs_exceed_the_reserve(self):
+    def small_node(self):
+        """Returns the first node of a fleet, its process, and its disk as seen from outside."""
         disk = new_directory()
         sandbox = [
             "--die-with-parent",
@@ -50,6 +52,24 @@ class FullDisk(CommandTest):
         )
         node = Client(re.search(r" http=(\S+)", process.wait_for(r"the node has started.*\n")[0])[1])
         self.until(lambda: node.json("status"), ready=True)
+        children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text()
+        return node, process, Path(f"/proc/{children.split()[0]}/root{disk}")
+
+    def test_one_node_of_three_stops_no_run_and_gives_up_its_leadership(self):
+        node, process, disk = self.small_node()
+        join = ["--join", re.search(r" address=(\S+)", process.wait_for(r"the node has started.*\n")[0])[1]]
+        others = [Node(self.addCleanup, number, new_directory(), join).wait_until_ready() for number in (8, 9)]
+        self.until_equal(lambda: {len(group["voters"]) for group in node.json("status")["groups"]}, {3})
+        (disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (30 << 20)))
+        self.until_equal(lambda: {group["role"] for group in node.json("status")["groups"]}, {"follower"})
+        for number in range(6):
+            node.start(f"r{number}", ["step:a", "signal"])
+        for number in range(6):
+            others[0].run("workflow", "signal", f"r{number}", "word", "--value", '"hi"')
+            self.assertEqual(others[0].result(f"r{number}")[-1], "hi")
+
+    def test_a_prune_frees_it_although_the_active_runs_exceed_the_reserve(self):
+        node, process, _ = self.small_node()
         started = []
 
         def start():

@@ -10,7 +10,7 @@ extension GroupScheduler {
         guard shortage != nil || context.shortage != nil else { return }
         if let shortage, context.shortage == nil {
             logger.error(
-                "the log's disk is nearly full; only commands that free space are accepted",
+                "the log's disk is nearly full; if most disks are, only commands that free space are accepted",
                 ["reason": shortage.message])
         } else if shortage == nil {
             logger.info("the log's disk has free space again; all commands are accepted")
@@ -30,6 +30,7 @@ extension GroupScheduler {
             group.assumeOnLoop { group in
                 group.takeSnapshotForRoom()
                 group.sweepForRoom()
+                group.yieldLeadershipForRoom()
             }
         }
     }
@@ -55,7 +56,7 @@ extension GroupScheduler {
 }
 
 extension NodeCore {
-    /// The nodes whose disks are nearly full.
+    /// The nodes whose disks are full, or nearly so.
     package var nodesShortOfSpace: Set<NodeID> { context.shortNodes }
 }
 
@@ -73,8 +74,9 @@ extension RaftGroup {
     func shortage(for proposal: GroupInbox.Proposal) -> GroupError? {
         let short = context.shortNodes
         guard !short.isEmpty, !proposal.operations.allSatisfy({ stateMachine.givesRoom($0) }) else { return nil }
-        if let shortage = context.shortage { return shortage }
+        // A minority gets the others' commands anyway, and its refusal would only stop the runs that it owns.
         guard let full = core.configuration.votersDenyingMajority(among: short) else { return nil }
+        if let shortage = context.shortage { return shortage }
         return GroupError(
             .diskFull,
             "the disks of \(full.map { "\($0)" }.joined(separator: " and ")) are nearly full, and the remaining space "
@@ -82,10 +84,28 @@ extension RaftGroup {
                 + "disk space")
     }
 
+    func isShort(_ replica: ReplicaID) -> Bool { node(of: replica).map(context.shortNodes.contains) ?? false }
+
+    /// Whether to keep as little as possible. A member that fetches needs the log, and may be the one that ends the shortage.
+    var seeksRoom: Bool {
+        context.seeksRoom && (context.shortage != nil || snapshots.transfers?.offered.keys.allSatisfy(isShort) ?? true)
+    }
+
+    /// A leader that cannot write would stop the timers and queues of its whole group.
+    func yieldLeadershipForRoom() {
+        let configuration = core.configuration
+        guard context.shortage != nil, stopReason == nil, core.status.role == .leader, !configuration.isJoint else {
+            return
+        }
+        let heirs = caughtUpMembers.filter { configuration.voters.contains($0) && !isShort($0) }
+        // This node may be unable to write its vote.
+        if heirs.count > configuration.voters.count / 2, transferLeadership(among: Array(heirs)) { wake() }
+    }
+
     /// A snapshot lets the log go, however few entries it has. The next one waits for ten times as long as the last one took.
     func takeSnapshotForRoom() {
         let now = loop.now
-        guard stopReason == nil, snapshots.appliedBytes > 0 || snapshots.isDueAt != nil,
+        guard stopReason == nil, seeksRoom, snapshots.appliedBytes > 0 || snapshots.isDueAt != nil,
             snapshots.isDueAt.map({ $0 <= now }) ?? true,
             snapshots.isForRoomAt.map({ $0 <= now }) ?? true,
             !snapshots.isBeingTaken, transfers.fetch == nil, transfers.completion == nil, transfers.installing == nil

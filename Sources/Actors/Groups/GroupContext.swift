@@ -75,7 +75,7 @@ final class GroupContext: Sendable {
 
     func setProposalRefusal(_ refusal: GroupError?) { state.withLock { $0.proposalRefusal = refusal } }
 
-    /// Why this node takes only what gives room back: its disk is nearly full.
+    /// Set while this node's disk is nearly full.
     var shortage: GroupError? { state.withLock { $0.shortage } }
 
     func setShortage(_ shortage: GroupError?) {

@@ -21,8 +21,11 @@ public struct GroupReport: Sendable {
     public var learners: [NodeID]
     /// Why the group stopped on this node; nil while it runs.
     public var stopReason: GroupError?
-    /// The reason why the group currently rejects proposals on this node, or nil if it accepts them.
+    /// The reason why the group currently rejects proposals on this node, or will once a majority is short of disk
+    /// space. Otherwise nil.
     public var proposalRefusal: GroupError?
+    /// Whether it is the latter.
+    package var isOnlyShort: Bool
     /// The reason why the group accepts no proposals although this node can write. See `RaftGroup.stall(now:)`.
     public var stall: GroupError?
     public var appliedEntries: UInt64
@@ -55,6 +58,8 @@ extension RaftGroup {
             isQuiet: core.isQuiet, isRecovering: core.isRecovering, voters: nodes(configuration.voters),
             outgoingVoters: nodes(configuration.outgoingVoters), learners: nodes(configuration.learners),
             stopReason: stopReason, proposalRefusal: context.proposalRefusal ?? context.shortage,
+            isOnlyShort: context.proposalRefusal == nil && context.shortage != nil
+                && configuration.votersDenyingMajority(among: context.shortNodes) == nil,
             stall: stall(now: loop.now),
             appliedEntries: metrics.applied,
             pendingProposals: pending.count, snapshotIndex: snapshots.newest?.index ?? .zero,

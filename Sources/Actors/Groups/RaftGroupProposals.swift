@@ -131,7 +131,7 @@ extension RaftGroup {
     private static let stallPatience: Duration = .seconds(3)
 
     /// Why no command is taken although there is a leader: what was proposed before waits in vain, mostly because the disks
-    /// of a majority are full. More would only fill the leader's as well.
+    /// of a majority are full or slow. More would only fill the leader's as well.
     func stall(now: MonotonicTime) -> GroupError? {
         guard let standstill, standstill == Standstill(core, since: standstill.since), standstill.leader != nil,
             standstill.since.duration(to: now) > Self.stallPatience
@@ -151,10 +151,13 @@ extension RaftGroup {
         let who =
             core.status.role != .leader || nodes.isEmpty
             ? "its voters" : nodes.joined(separator: " and ")
-        return GroupError(
-            .diskFull,
+        let problem =
             "\(identity.group) has a leader, but no majority can write: \(who) respond, but have written nothing for "
-                + "\(Self.stallPatience); free space on their disks (flotilla status names them)")
+            + "\(Self.stallPatience)"
+        guard configuration.voters.contains(where: isShort) else {
+            return GroupError(.overloaded, problem + "; try again later, and check their disks if it lasts")
+        }
+        return GroupError(.diskFull, problem + "; free space on their disks (flotilla status names them)")
     }
 
     /// In portions: the core takes a list as a whole or not at all, and passes it on in one message.
@@ -315,14 +318,17 @@ extension RaftGroup {
         }
     }
 
-    /// The members that lack committed entries, and whether each has answered lately. Empty on a follower. Loop only.
-    package nonisolated var laggingMembers: [NodeID: Bool] {
+    /// A member's last entry, and whether it has answered lately.
+    package typealias Lag = (match: LogIndex, isActive: Bool)
+
+    /// The members that lack committed entries. Empty on a follower. Loop only.
+    package nonisolated var laggingMembers: [NodeID: Lag] {
         assumeOnLoop { group in
-            var lagging: [NodeID: Bool] = [:]
+            var lagging: [NodeID: Lag] = [:]
             for member in group.core.configuration.members where member.replica != group.identity.replica {
                 guard let progress = group.core.progress(of: member.replica), progress.match < group.core.commitIndex
                 else { continue }
-                lagging[member.node] = progress.isActive
+                lagging[member.node] = (progress.match, progress.isActive)
             }
             return lagging
         }

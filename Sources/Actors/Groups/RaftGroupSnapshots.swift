@@ -151,7 +151,7 @@ extension RaftGroup {
             (snapshots.bytes, snapshots.storedBytesMax) = (report.sizeBytes, report.storedBytes)
             // Where there is little room, members that lag get the snapshot.
             core.snapshotTaken(
-                metadata, keepingEntriesBehind: context.seeksRoom ? 0 : settings.entriesKeptBehindSnapshot)
+                metadata, keepingEntriesBehind: seeksRoom ? 0 : settings.entriesKeptBehindSnapshot)
             recordsToWrite.append(
                 LogBatch.Write(
                     group: identity.group, incarnation: identity.incarnation, snapshot: metadata,
@@ -171,9 +171,9 @@ extension RaftGroup {
         let id = SnapshotID(identity, named)
         snapshots.named = named.index
         let isServing = snapshots.servedAt.map { $0.duration(to: loop.now) < SnapshotState.transferTimeout } ?? false
-        if !isServing || context.seeksRoom { paged?.releaseSnapshots(before: named.index) }
+        if !isServing || seeksRoom { paged?.releaseSnapshots(before: named.index) }
         // The older one is for followers that may be fetching it.
-        let count = context.seeksRoom ? 1 : 2
+        let count = seeksRoom ? 1 : 2
         snapshotStore.perform(on: loop) { store throws(LogError) in
             try store.compact(id, keep: count)
         } then: { [logger] outcome in

@@ -355,7 +355,7 @@ public actor Transport: LoopConfined {
     func heartbeat(to node: NodeID) -> PeerFrameItem {
         var beat = NodeHeartbeat(boot: me.boot, livenessEpoch: livenessEpoch, lastWrite: lastWrite())
         beat.isDistant = isDistant(node)
-        beat.isShortOfRoom = scheduler?.context.shortage != nil
+        beat.isShortOfRoom = (scheduler?.context.shortage ?? scheduler?.context.proposalRefusal) != nil
         beat.wallTime = loop.machineTime.nanoseconds
         return .heartbeat(beat)
     }

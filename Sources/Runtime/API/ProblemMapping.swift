@@ -33,7 +33,7 @@ extension Problem {
         case .unknownPayloadKey, .damagedPayload:
             self.init("unreadable-payload", "Unreadable payload", status: 500, error.message)
         case .inputTooLarge, .resultTooLarge: self = .tooLarge(error.message)
-        case .overloaded: self = .unavailable("too many pending requests: \(error.message)")
+        case .overloaded: self = .unavailable("overloaded: \(error.message)")
         case .tooManyWorkflows: self = .tooMany(error.message)
         case .diskFull: self = .unavailable("a disk is full; another node may have free space: \(error.message)")
         case .timedOut, .unavailable:
@@ -50,7 +50,7 @@ extension Problem {
     private init(_ error: GroupError) {
         switch error.code {
         case .tooLarge: self = .tooLarge(error.message)
-        case .overloaded: self = .unavailable("too many pending requests: \(error.message)")
+        case .overloaded: self = .unavailable("overloaded: \(error.message)")
         case .diskFull: self = .unavailable("a disk is full; another node may have free space: \(error.message)")
         case .timedOut:
             self = .unavailable(

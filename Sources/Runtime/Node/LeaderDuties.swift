@@ -25,7 +25,7 @@ package final class LeaderDuties: Sendable {
         var toConfirm: Set<GroupID> = []
         var confirmed: [GroupID: Bool] = [:]
         /// Since when the replicas of live executors have not answered.
-        var muteSince: [GroupID: [NodeID: MonotonicTime]] = [:]
+        var muteSince: [GroupID: [NodeID: (match: LogIndex, time: MonotonicTime)]] = [:]
         /// The boot that each member has, and since when. The time is nil once the executor timeout has passed.
         var boots: [NodeID: (number: UInt64, since: MonotonicTime?)] = [:]
     }
@@ -110,14 +110,18 @@ package final class LeaderDuties: Sendable {
         state.withLock { $0.boots[executor.node].map { $0.since == nil && $0.number > executor.boot } ?? false }
     }
 
-    /// The executors whose replica has stopped, for example at a damaged file. Their nodes still answer heartbeats.
-    /// - Parameter lagging: see `RaftGroup.laggingMembers`.
-    private func stoppedReplicas(among lagging: [NodeID: Bool], of group: GroupID, at now: MonotonicTime) -> [NodeID] {
+    /// The executors whose replica has stopped at a damaged file or a full disk. Their nodes still answer heartbeats.
+    private func stoppedReplicas(
+        among lagging: [NodeID: RaftGroup.Lag], short: Set<NodeID>, of group: GroupID, at now: MonotonicTime
+    ) -> [NodeID] {
         state.withLock { state in
-            var since: [NodeID: MonotonicTime] = [:]
-            for (node, answers) in lagging where !answers { since[node] = state.muteSince[group]?[node] ?? now }
+            var since: [NodeID: (match: LogIndex, time: MonotonicTime)] = [:]
+            for (node, lag) in lagging where !lag.isActive || short.contains(node) {
+                let known = state.muteSince[group]?[node]
+                since[node] = known?.match == lag.match ? known : (lag.match, now)
+            }
             state.muteSince[group] = since.isEmpty ? nil : since
-            return since.filter { $0.value.duration(to: now) > max(executorTimeout, .seconds(5)) }.map(\.key)
+            return since.filter { $0.value.time.duration(to: now) > max(executorTimeout, .seconds(5)) }.map(\.key)
         }
     }
 
@@ -195,7 +199,9 @@ package final class LeaderDuties: Sendable {
         let found = group?.assumeIsolatedOnLeader { machine, configuration in
             guard let machine = machine as? WorkflowStateMachine else { return ([], [LeaderDuty]()) }
             let lagging = behind.filter { machine.state.executors[$0.key]?.isAlive == true }
-            let stopped = stoppedReplicas(among: lagging, of: id, at: core.loop.now)
+            let isFull = configuration.votersDenyingMajority(among: core.nodesShortOfSpace) != nil
+            let stopped = stoppedReplicas(
+                among: lagging, short: isFull ? [] : core.nodesShortOfSpace, of: id, at: core.loop.now)
             var operations = machine.executors.filter { executor in
                 guard executor.isAlive, executor.node != core.node else { return false }
                 return configuration.replica(on: executor.node) == nil
@@ -204,7 +210,6 @@ package final class LeaderDuties: Sendable {
             }.map { WorkflowOperations.loseExecutor($0.node, registration: $0.registration) }
             let duty = retentionDuty(in: machine, of: id, core, at: retentionTime)
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
-            let isFull = configuration.votersDenyingMajority(among: core.nodesShortOfSpace) != nil
             let share = loadShare(core, isHeld: retentionTime == nil, isFull: isFull)
             let assigning =
                 mayAssign

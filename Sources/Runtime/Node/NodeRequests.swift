@@ -178,7 +178,7 @@ extension NodeServices {
             status.warnings += trapped.map { "workflow '\($0.id)' is paused: \($0.reason)" }
         }
         status.workflows.add(counts)
-        return isExecutor
+        return isExecutor && report.stopReason == nil
     }
 
     /// - Returns: what the group has, and whether this node can be given some of it.
@@ -215,7 +215,8 @@ extension GroupReport {
         var warnings: [String] = []
         if let stopReason { warnings.append("\(group) has stopped on this node: \(stopReason.message)") }
         if let proposalRefusal = proposalRefusal ?? stall {
-            warnings.append("\(group) rejects writes on this node: \(proposalRefusal.message)")
+            let effect = isOnlyShort ? "is running out of disk space" : "rejects writes"
+            warnings.append("\(group) \(effect) on this node: \(proposalRefusal.message)")
         }
         if isRecovering { warnings.append("\(group) is recovering from damage in its log: it has no vote here") }
         if voters.count == 2 { warnings.append("\(group) has two voters: it tolerates no failure") }

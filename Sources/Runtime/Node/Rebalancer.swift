@@ -45,7 +45,9 @@ actor Rebalancer {
         let plan = RebalancePlanner(state, observation) { [services] in services.newClusterID() }
         if plan.awaitsLeaders { plannedAt = nil }
         try await carryOut(plan)
-        if plan.commands.isEmpty { await carryOut(LeaderPlan(state, observation)) }
+        if plan.commands.isEmpty {
+            await carryOut(LeaderPlan(state, observation, excluding: services.core.nodesShortOfSpace))
+        }
     }
 
     /// A transfer that fails is planned again in the next period.

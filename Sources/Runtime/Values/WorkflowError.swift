@@ -89,7 +89,8 @@ public struct WorkflowError: Error, Hashable, Sendable, CustomStringConvertible 
         case terminated
         /// A wait or `WorkflowContext.withTimeout` timed out. The run itself continues.
         case timedOut
-        /// The node has too many pending requests, or uses too much memory. Retry later. See `AdmissionLimits`.
+        /// The node has too many pending requests, uses too much memory, or waits for slow disks. Retry later. See
+        /// `AdmissionLimits`.
         case overloaded
         /// The limit on unfinished runs in `AdmissionLimits` has been reached. No run was started, and you can retry
         /// the start.

@@ -66,7 +66,8 @@ enum NodeRoutes {
         ) { call in
             guard try await call.node.status(withHashes: false).ready else {
                 throw Problem.unavailable(
-                    "node \(call.node.id.rawValue) has not caught up with its groups yet, or is no member; see its status"
+                    "node \(call.node.id.rawValue) has not caught up with its groups yet, has a stopped replica, "
+                        + "or is no member; see its status"
                 )
             }
             return .json(.object(["status": "ready"]))

@@ -22,13 +22,14 @@ package struct LeaderPlan {
     private var heirs: [GroupID: [NodeID]] = [:]
     package private(set) var transfers: [Transfer] = []
 
-    package init(_ state: ManagementState, _ observation: FleetObservation) {
+    /// - Parameter excluded: nodes that take no further leadership.
+    package init(_ state: ManagementState, _ observation: FleetObservation, excluding excluded: Set<NodeID> = []) {
         guard state.featureLevel >= FeatureLevel.release3, state.mode != .single else { return }
         for cluster in state.clusters.sorted().map(\.value) where cluster.isActive {
             guard let leader = observation.leaders[cluster.group] else { continue }
             led[leader, default: []].append(cluster.group)
             heirs[cluster.group] = cluster.voters.filter {
-                observation.isReachable($0) && state.nodes[$0]?.isDraining == false
+                observation.isReachable($0) && state.nodes[$0]?.isDraining == false && !excluded.contains($0)
             }
         }
         for _ in 0..<Self.chainLimit {

@@ -125,6 +125,37 @@ import Testing
         }
     }
 
+    @Test("the runs of a follower whose disk is full continue on the other nodes")
+    func fullFollower() async throws {
+        try await withSimulations(seeds: 2, workflows: [Self.writing]) { simulation in
+            try await simulation.untilFormed()
+            try simulation.disk(3).capacity = 0
+            let node = try simulation.node(1)
+            for number in 0..<9 { try await node.start(Self.writing, id: "r\(number)", input: 12) }
+            for number in 0..<9 {
+                #expect(try await node.result(of: "r\(number)", as: Int.self, timeout: .seconds(30)) == 12)
+            }
+            #expect(try await Self.isFull(simulation.node(3)))
+            try simulation.disk(3).capacity = nil
+            try await simulation.wait(until: "it takes runs again", within: .seconds(60)) {
+                try await simulation.node(3).status().ready
+            }
+        }
+    }
+
+    @Test("a majority with slow disks makes the third node report an overload, and no full disk")
+    func slowMajority() async throws {
+        try await withSimulations(seeds: 4, workflows: [Self.writing]) { simulation in
+            try await simulation.untilFormed()
+            for number in [2, 3] { try simulation.disk(number).completionDelay = .seconds(8) ... .seconds(8) }
+            async let waiting = Self.refusal(simulation, 1, "waits")
+            await simulation.advance(by: .seconds(5))
+            for number in [2, 3] { try simulation.disk(number).completionDelay = .zero ... .zero }
+            #expect(try await Self.refusal(simulation, 1, "comes late")?.code == .overloaded)
+            #expect(try await waiting == nil)
+        }
+    }
+
     @Test("what comes right behind a long election is not refused for the sake of disks")
     func election() async throws {
         try await withSimulations(seeds: 8, workflows: [Self.writing]) { simulation in
