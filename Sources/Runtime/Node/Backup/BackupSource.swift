@@ -32,6 +32,7 @@ final class BackupSource: Sendable {
     private let worker: any Worker
     private let hasHistory: @Sendable () -> Bool
     private let entries = Lock<[UInt64: Entry]>([:])
+    private let preparedAt = Lock<MonotonicTime?>(nil)
 
     init(
         _ core: NodeCore, _ checkpoints: CheckpointJournal, _ configuration: NodeConfiguration,
@@ -47,7 +48,8 @@ final class BackupSource: Sendable {
         [
             // The worker may be writing a snapshot, or have to open the history.
             NodeAnswer(to: PrepareCapture.self) { [self] _ in
-                try await checkpoints.scan([], isOnDisk: hasHistory).isEmpty
+                await handOverIfDamaged()
+                return try await checkpoints.scan([], isOnDisk: hasHistory).isEmpty
             },
             NodeAnswer(to: CaptureGroups.self) { [self] in try await capture($0.capture) },
             NodeAnswer(to: ConfirmCapture.self) { [self] in try await confirm($0) },
@@ -57,6 +59,16 @@ final class BackupSource: Sendable {
                 return (try? use(request.capture)) != nil
             },
         ]
+    }
+
+    /// Backups read from leaders, and another member may have what this node has lost.
+    private func handOverIfDamaged() async {
+        guard checkpoints.isDamaged else { return }
+        let now = core.loop.now
+        // Two damaged members would otherwise pass the leadership back and forth with each attempt.
+        let last = preparedAt.withLock { exchange(&$0, with: now) }
+        guard last.map({ $0.duration(to: now) > .seconds(5) }) ?? true else { return }
+        await core.handOver(until: now.advanced(by: .seconds(3)))
     }
 
     private func capture(_ id: UInt64) async throws -> CaptureGroups.Reply {
@@ -107,7 +119,7 @@ final class BackupSource: Sendable {
         }
         let isUnchanged = await entry.pause.confirm(captures)
         entry.pause.end()
-        let stream = Lock(CaptureStream(captures, entry.scans.filter { groups.contains($0.key) }))
+        let stream = Lock(CaptureStream(captures, entry.scans.filter { groups.contains($0.key) }, checkpoints))
         entries.withLock { entries in
             entries[request.capture]?.captures = []
             entries[request.capture]?.stream = stream

@@ -7,6 +7,7 @@ import FlotillaValues
 
 /// The records of a node's captured groups that have not been read yet.
 struct CaptureStream {
+    private let journal: CheckpointJournal
     private var management: ManagementState?
     private var managementBytes: ArraySlice<UInt8> = []
     private var states: [(group: GroupID, pieces: SnapshotPieces)] = []
@@ -16,7 +17,8 @@ struct CaptureStream {
     private var failure: (any Error)?
     private var last: (number: Int, records: [BackupRecord]) = (-1, [])
 
-    init(_ captures: [GroupPause.Capture], _ scans: [GroupID: HistoryScan]) {
+    init(_ captures: [GroupPause.Capture], _ scans: [GroupID: HistoryScan], _ journal: CheckpointJournal) {
+        self.journal = journal
         for capture in captures {
             if let state = capture.view as? ManagementState { management = state }
             if let snapshot = capture.view as? WorkflowSnapshot {
@@ -40,6 +42,7 @@ struct CaptureStream {
                 size += Int(record.size)
             }
         } catch {
+            if let error = error as? LogError, error.code == .damaged { journal.noteDamage(error) }
             let known = (error as? LogError).map { WorkflowError(.notFound, "the backup is incomplete: \($0.message)") }
             failure = known ?? error
             throw failure ?? error
@@ -78,7 +81,7 @@ struct CaptureStream {
             }
         case .end:
             if let text = BackupError.text(ofIncompleteRuns: history.incompleteRuns) {
-                throw WorkflowError(.notFound, "the backup is incomplete: " + text)
+                throw LogError(.damaged, text)
             }
         case .manifest: break
         }

@@ -91,7 +91,7 @@ extension CheckpointJournal {
     }
 
     /// Makes the backlog durable soon. It does not open the store for nothing.
-    func flush() { worker.submit({ try? self.sync() }, then: {}, on: loop) }
+    func flush() { inBackground("cannot flush the run store") { [self] () throws(LogError) in try sync() } }
 
     /// Has the store free what it can, also while the backlog waits for space. It does not open the store.
     func reclaim() {
@@ -117,6 +117,8 @@ extension CheckpointJournal {
         }
     }
 
+    package var isDamaged: Bool { rowAccess.damage.withLock { $0 != nil } }
+
     /// Makes the status warn until the node is restarted.
     package func noteDamage(_ error: LogError) {
         guard rowAccess.damage.withLock({ first in exchange(&first, with: first ?? error) }) == nil else { return }
@@ -141,11 +143,15 @@ extension CheckpointJournal {
 
     /// Does work on the store that only frees space, so a failure loses nothing.
     func tidy(_ body: @escaping @Sendable (any CheckpointStore) throws(LogError) -> Void) {
-        let work: @Sendable () -> Void = { [self] in
+        inBackground("cannot delete unused rows") { [self] () throws(LogError) in try withStore(body) }
+    }
+
+    private func inBackground(_ warning: String, _ body: @escaping @Sendable () throws(LogError) -> Void) {
+        let work: @Sendable () -> Void = { [logger] in
             do throws(LogError) {
-                try withStore(body)
+                try body()
             } catch {
-                if error.code != .closed { logger.warning("cannot delete unused rows", ["reason": error.message]) }
+                if error.code != .closed { logger.warning(warning, ["reason": error.message]) }
             }
         }
         worker.submit(work, then: {}, on: loop)
