@@ -258,6 +258,12 @@ extension WorkflowState {
         changes.runs.append(key)
     }
 
+    /// Counts a message for the run cache, if it has left its run idle.
+    mutating func noteMessage(bytes: Int, to key: RunKey) {
+        guard let run = runs.resident(key), run.value.isIdle else { return }
+        idle.grow(run.value.sequence, by: Run.recordBytes + bytes)
+    }
+
     /// Updates the index after a run's attributes have changed.
     mutating func reindexAttributes(of key: RunKey, from old: RunAttributes) {
         guard let run = runs.shared(key) else { return }

@@ -9,7 +9,9 @@ struct ExportScan: Sendable {
     /// The most runs of a group that are frozen at a time. They make no progress until they arrive.
     static let frozenMax = 256
     /// A run with history on disk takes longer to send, and counts as this many.
-    static let historyWeight = 8
+    private static let historyWeight = 8
+    /// A stored run counts once more for so many bytes, because every replica loads it.
+    private static let bytesPerWeight = 128 << 10
     /// The most runs that one step looks at.
     static let window = 1_024
 
@@ -40,13 +42,17 @@ struct ExportScan: Sendable {
                 continue
             }
             exports.append(.exportRun(RunAddress(workflowID: key.workflowID.text, runID: run.runID), to: target))
-            room -= run.hasHistory ? Self.historyWeight : 1
+            room -= Self.weight(of: run, key, in: state)
             next.hasFound = true
         }
         guard window.count < Self.window else { return (exports, next) }
         // The pass is over. Runs that it skipped may be able to move now.
         if next.hasFound { return (exports, ExportScan(takesAny: takesAny)) }
         return ([], prefersHome ? ExportScan(takesAny: true) : nil)
+    }
+
+    static func weight(of outline: Run, _ key: RunKey, in state: WorkflowState) -> Int {
+        (outline.hasHistory ? historyWeight : 1) + state.storedBytes(of: key) / bytesPerWeight
     }
 
     init(takesAny: Bool = false) { self.takesAny = takesAny }

@@ -41,9 +41,9 @@ extension WorkflowState {
             // The record goes first, so that new runs start where the others are going.
             let members = line.bound.elements(after: 0, limit: room).compactMap { startOrder[$0.key] }
             for key in [line.record] + members.filter({ $0 != line.record }) where room > 0 {
-                guard let (id, hasHistory) = runs.outline(key).map({ ($0.runID, $0.hasHistory) }) else { continue }
-                exports.append(.exportRun(RunAddress(workflowID: key.workflowID.text, runID: id), to: home))
-                room -= hasHistory ? ExportScan.historyWeight : 1
+                guard let run = runs.outline(key) else { continue }
+                exports.append(.exportRun(RunAddress(workflowID: key.workflowID.text, runID: run.runID), to: home))
+                room -= ExportScan.weight(of: run, key, in: self)
             }
         }
         return (exports, isWaiting)

@@ -1,5 +1,5 @@
 import FlotillaActors
-import FlotillaValues
+package import FlotillaValues
 
 /// The runs in memory that no node executes, with their estimated sizes. The leader chooses among them what to store.
 ///
@@ -17,6 +17,12 @@ struct IdleRuns: Sendable {
         }
 
         fileprivate mutating func remove(_ run: Run) { bytes -= sizes.remove(run.sequence) ?? 0 }
+
+        fileprivate mutating func grow(_ sequence: UInt64, by count: Int) {
+            guard let size = sizes.remove(sequence) else { return }
+            sizes.insert(size + count, for: sequence)
+            bytes += count
+        }
     }
 
     private(set) var finished = Lane()
@@ -28,6 +34,8 @@ struct IdleRuns: Sendable {
         if run.status.isFinished { finished.insert(run) } else if run.isIdle { open.insert(run) }
     }
 
+    mutating func grow(_ sequence: UInt64, by bytes: Int) { open.grow(sequence, by: bytes) }
+
     mutating func remove(_ run: Run) {
         if run.status.isFinished { finished.remove(run) } else if open.bytes > 0 { open.remove(run) }
     }
@@ -35,6 +43,9 @@ struct IdleRuns: Sendable {
 
 extension WorkflowState {
     package var cachedBytes: Int { idle.bytes }
+
+    /// 0 for a resident run.
+    package func storedBytes(of key: RunKey) -> Int { runs.stored[key]?.rowBytes ?? 0 }
 
     /// Not for a loop.
     package var storedBytes: UInt64 { runs.stored.manifest.segments.elements.reduce(0) { $0 + $1.value.bytes } }
@@ -52,13 +63,14 @@ extension WorkflowState {
 extension Run {
     /// About the memory of a run without records, with its entries in the indexes.
     static let overheadBytes = 800
+    static let recordBytes = 128
     /// A larger run stays in memory, because encoding it would stall the loop.
     static let storedBytesMax = 32 << 20
 
     var isIdle: Bool { status != .running || isDormant || isQueued }
 
     fileprivate var estimatedBytes: Int {
-        let record = 128
+        let record = Self.recordBytes
         var bytes = Self.overheadBytes + input.count + (output?.count ?? 0) + timers.count * record
         steps.visit { bytes += record + $1.value.count }
         checkpoints.visit { bytes += record + $1.value.count }

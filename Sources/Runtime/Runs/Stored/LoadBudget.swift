@@ -14,7 +14,7 @@ package struct LoadBudget: Sendable {
         var time: MonotonicTime
     }
 
-    /// Smaller runs are limited well enough by their number.
+    /// Smaller runs are limited well enough by their number, unless the budget is 0 because no run can make progress.
     private static let rowBytesMin = 4 << 10
     /// The longest time that a run counts, so that slow steps do not stop the timers of other runs.
     private static let countedFor = Duration.seconds(15)
@@ -73,7 +73,8 @@ package struct LoadBudget: Sendable {
     }
 
     private mutating func take(_ sequence: UInt64, in state: WorkflowState, isForced: Bool = false) -> Bool {
-        guard let entry = state.runs.stored[sequence: sequence], entry.rowBytes >= Self.rowBytesMin else { return true }
+        guard let entry = state.runs.stored[sequence: sequence], entry.rowBytes >= Self.rowBytesMin || bytesMax == 0
+        else { return true }
         // A bulk operation may be what ends the backlog, and it continues during a hold.
         guard isForced || bytes < bytesMax || InternalID.isBulkOperation(entry.key.workflowID.text) else {
             return false

@@ -161,9 +161,9 @@ import Testing
     }
 
     @Test(
-        "a leader with a lost row reports it, blocks no new member, and loses its runs once its replica stops",
-        arguments: [false, true])
-    func lostRow(isOverwritten: Bool) async throws {
+        "a leader with a lost row reports it, blocks no new member or backup, and loses its runs once its replica stops",
+        arguments: [false, true], [false, true])
+    func lostRow(isOverwritten: Bool, backsUp: Bool) async throws {
         try await withSimulation(seed: 1, workflows: [waiting], configure: Self.configure) { simulation in
             for input in 0..<10 { try await simulation.submit(waiting, id: "r\(input)", input: input) }
             try await until(10, areStoredIn: simulation)
@@ -182,8 +182,14 @@ import Testing
 
             simulation.addNode(workflows: [waiting])
             try await until(10, areStoredIn: simulation)
+            if backsUp {
+                var bytes: [UInt8] = []
+                try await healthy.backUp { bytes += $0 }
+                #expect(try BackupContents { exchange(&bytes, with: []) }.runCount == 10)
+            }
 
             for input in stride(from: 1, to: 10, by: 2) { try await healthy.signal("r\(input)", Self.go, 1) }
+            #expect(try await !damaged.status().ready)
             for input in stride(from: 11, to: 30, by: 2) {
                 try await healthy.start(waiting, id: "r\(input)", input: input)
                 try await healthy.signal("r\(input)", Self.go, 1)
@@ -247,6 +253,32 @@ import Testing
             try await node.setQueue("q", .init(concurrency: 1))
             #expect(try await node.result(of: "r89", as: Int.self) == 89)
             #expect(effects.withLock { $0 } == Array(0..<90))
+        }
+    }
+
+    @Test("runs that become due during a hold stay on disk until it ends")
+    func hold() async throws {
+        try await withSimulation(seed: 1, workflows: [waiting], configure: Self.configure) { simulation in
+            for input in 0..<10 { try await simulation.submit(waiting, id: "r\(input)", input: input) }
+            try await until(10, areStoredIn: simulation)
+            _ = try await simulation.node(1).holdFleet()
+            await simulation.skip(.seconds(600))
+            await simulation.advance(by: .seconds(10))
+            try await until(10, areStoredIn: simulation)
+            try await simulation.node(1).resumeFleet()
+            try await finish(0..<10, simulation)
+        }
+    }
+
+    @Test("the signals of a queued run count for the cache")
+    func queuedSignals() async throws {
+        try await withSimulation(seed: 1, workflows: [waiting], configure: { $0.limits.runCacheBytes = 50_000 }) {
+            simulation in
+            let node = try simulation.node(1)
+            try await node.setQueue("q", .init(concurrency: 0))
+            try await node.start(waiting, id: "a", input: 1, options: .init(queue: "q"))
+            try await node.signal("a", WorkflowSignal<String>("text"), String(repeating: "x", count: 60_000))
+            try await until(1, areStoredIn: simulation)
         }
     }
 

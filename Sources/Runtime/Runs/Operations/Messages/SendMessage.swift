@@ -104,6 +104,7 @@ extension MessageOperation.Sending: ReplicatedOperation {
                 return added
             }
         }
+        state.noteMessage(bytes: value.count, to: key)
         var result = OperationResult()
         result.messages = MessageResult(message: added)
         if let added { state.changes.records.append((key, RecordKey(.message, added))) }
