@@ -187,14 +187,14 @@ extension DiskLog {
             bytes += [UInt8](repeating: 0, count: Int(size - segment.end))
         }
         do throws(FileError) {
-            try files.writeWhole(bytes, to: name, in: logDirectory)
+            try files.writeWhole(bytes, to: name, in: logDirectory, isSegment: true)
         } catch {
             guard error.isOutOfSpace else { throw error }
             // Without room for a copy it is written over itself: what a crash leaves of that is what was there.
             let file = try files.open("\(logDirectory)/\(name)", create: false)
             let size = Int(try file.size)
             bytes = Array(bytes.prefix(size)) + [UInt8](repeating: 0, count: asItIs ? 0 : max(0, size - bytes.count))
-            try file.write(bytes, at: 0)
+            try file.writeIntoSmallFolios(bytes)
             try file.sync()
         }
         segments[segments.count - 1].fileBytes = UInt64(bytes.count)

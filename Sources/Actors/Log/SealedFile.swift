@@ -62,13 +62,14 @@ struct SealedFile {
 extension FileSystem {
     /// Writes a new file aside, syncs it, gives it its name and syncs the directory: after a crash the name stands for
     /// the old content or for all of the new one.
-    func writeWhole(_ bytes: [UInt8], to name: String, in directory: String) throws(FileError) {
+    func writeWhole(_ bytes: [UInt8], to name: String, in directory: String, isSegment: Bool = false) throws(FileError)
+    {
         let path = "\(directory)/\(name)"
         let temporary = mutated(.writesFilesInPlace) ? path : path + SealedFile.temporarySuffix
         do throws(FileError) {
             let file = try open(temporary, create: true)
             try file.truncate(to: 0)
-            try file.write(bytes, at: 0)
+            if isSegment { try file.writeIntoSmallFolios(bytes) } else { try file.write(bytes, at: 0) }
             try file.sync()
         } catch {
             // A part of it would take the room that others need.
@@ -85,7 +86,6 @@ extension FileSystem {
     }
 
     func readWhole(_ path: String) throws(FileError) -> [UInt8] {
-        let file = try open(path, create: false)
-        return try file.read(at: 0, count: Int(try file.size))
+        try open(path, create: false).readIntoSmallFolios()
     }
 }

@@ -123,9 +123,25 @@ extension FileError {
     public var isOutOfDescriptors: Bool { errno == EMFILE || errno == ENFILE }
 }
 
+// A large write or read-ahead makes large folios in the page cache. Each later small write then dirties a whole one.
+extension File {
+    package func readIntoSmallFolios() throws(FileError) -> [UInt8] {
+        if let file = self as? PosixFile { _ = posix_fadvise(file.descriptor, 0, 0, POSIX_FADV_RANDOM) }
+        return try read(at: 0, count: Int(try size))
+    }
+
+    package func writeIntoSmallFolios(_ bytes: [UInt8]) throws(FileError) {
+        guard self is PosixFile else { return try write(bytes, at: 0) }
+        let piece = 16 << 10
+        for start in stride(from: 0, to: bytes.count, by: piece) {
+            try write(Array(bytes[start...].prefix(piece)), at: UInt64(start))
+        }
+    }
+}
+
 /// An open file descriptor. Immutable, and the calls on it are the kernel's: any thread.
 private final class PosixFile: File {
-    private let descriptor: Int32
+    let descriptor: Int32
     private let path: String
 
     init(_ descriptor: Int32, path: String) {
