@@ -55,9 +55,22 @@ extension GroupScheduler {
     }
 }
 
+extension GroupError {
+    /// Begins the message of a read that another member may be able to serve.
+    package static let laggingReplica = "the replica has not caught up with "
+}
+
 extension NodeCore {
     /// The nodes whose disks are full, or nearly so.
     package var nodesShortOfSpace: Set<NodeID> { context.shortNodes }
+
+    package var isShortOfSpace: Bool { context.shortage ?? context.proposalRefusal != nil }
+
+    /// Whether a group continues without this node, because its disk is full.
+    package func isLeftBehind() async -> Bool {
+        guard isShortOfSpace else { return false }
+        return await onLoop { [self] in hosted.all.contains { $0.assumeOnLoop { $0.isLeftBehind } } }
+    }
 }
 
 extension Configuration {
@@ -82,6 +95,21 @@ extension RaftGroup {
             "the disks of \(full.map { "\($0)" }.joined(separator: " and ")) are nearly full, and the remaining space "
                 + "is reserved for commands that free space: prune finished workflows, terminate others, or free "
                 + "disk space")
+    }
+
+    /// Why the snapshot that this replica needs did not fit.
+    var fetchProblem: GroupError? { snapshots.refused.flatMap { $0.commit == core.commitIndex ? $0.error : nil } }
+
+    /// Why this replica cannot follow its log.
+    var spaceProblem: GroupError? {
+        context.proposalRefusal ?? fetchProblem ?? context.shortage.flatMap { stateMachine.isReadyToApply ? nil : $0 }
+    }
+
+    /// Whether the other members continue without this one, for lack of space here.
+    var isLeftBehind: Bool {
+        fetchProblem != nil
+            || spaceProblem != nil
+                && core.configuration.votersDenyingMajority(among: context.shortNodes.union([node])) == nil
     }
 
     func isShort(_ replica: ReplicaID) -> Bool { node(of: replica).map(context.shortNodes.contains) ?? false }

@@ -26,6 +26,8 @@ public struct GroupReport: Sendable {
     public var proposalRefusal: GroupError?
     /// Whether it is the latter.
     package var isOnlyShort: Bool
+    /// Whether the other members continue without this replica, because its disk is full.
+    package var isLeftBehind: Bool
     /// The reason why the group accepts no proposals although this node can write. See `RaftGroup.stall(now:)`.
     public var stall: GroupError?
     public var appliedEntries: UInt64
@@ -57,10 +59,10 @@ extension RaftGroup {
             commitIndex: core.commitIndex, appliedIndex: core.appliedIndex, lastIndex: core.lastIndex,
             isQuiet: core.isQuiet, isRecovering: core.isRecovering, voters: nodes(configuration.voters),
             outgoingVoters: nodes(configuration.outgoingVoters), learners: nodes(configuration.learners),
-            stopReason: stopReason, proposalRefusal: context.proposalRefusal ?? context.shortage,
-            isOnlyShort: context.proposalRefusal == nil && context.shortage != nil
+            stopReason: stopReason, proposalRefusal: spaceProblem ?? context.shortage,
+            isOnlyShort: spaceProblem == nil && context.shortage != nil
                 && configuration.votersDenyingMajority(among: context.shortNodes) == nil,
-            stall: stall(now: loop.now),
+            isLeftBehind: isLeftBehind, stall: stall(now: loop.now),
             appliedEntries: metrics.applied,
             pendingProposals: pending.count, snapshotIndex: snapshots.newest?.index ?? .zero,
             snapshotsTaken: metrics.snapshotsTaken, snapshotsInstalled: metrics.snapshotsInstalled,

@@ -100,7 +100,7 @@ struct PendingReads {
     /// Asked, by context.
     private(set) var asked: [UInt64: Round] = [:]
     /// Confirmed: complete as soon as the index is applied.
-    private var confirmed: [(index: LogIndex, completions: [Completion<Void>])] = []
+    private var confirmed: [(index: LogIndex, deadline: MonotonicTime, completions: [Completion<Void>])] = []
     private var nextContext: UInt64
 
     /// - Parameter contextBase: differs between boots, so that an old answer is not taken for a new one.
@@ -117,7 +117,7 @@ struct PendingReads {
 
     mutating func confirm(_ state: ReadState) {
         guard let round = asked.removeValue(forKey: state.context) else { return }
-        confirmed.append((state.index, round.completions))
+        confirmed.append((state.index, round.deadline, round.completions))
     }
 
     /// The leader could not serve it: it is asked again at the next tick.
@@ -126,6 +126,17 @@ struct PendingReads {
     }
 
     mutating func take(_ context: UInt64) -> Round? { asked.removeValue(forKey: context) }
+
+    /// Takes the reads that wait for entries after `applied`, and whose deadline is not after `time`.
+    mutating func takeWaiting(after applied: LogIndex, dueBy time: MonotonicTime) -> [Completion<Void>] {
+        var due: [Completion<Void>] = []
+        confirmed.removeAll { read in
+            guard read.index > applied, read.deadline <= time else { return false }
+            due += read.completions
+            return true
+        }
+        return due
+    }
 
     func isReady(at applied: LogIndex) -> Bool { confirmed.contains { $0.index <= applied } }
 

@@ -213,6 +213,7 @@ extension RaftGroup {
         transfers.completion = nil
         // The leader offers the snapshot again, and what has arrived stays for that.
         guard error.code != .diskFull else {
+            snapshots.refused = (core.commitIndex, GroupError(.diskFull, error.message))
             return logger.warning("\(identity.group) cannot store a snapshot's checkpoint history yet: \(error)", [:])
         }
         stop(GroupError(.stopped, "cannot store the checkpoint history of a snapshot of \(identity.group): \(error)"))

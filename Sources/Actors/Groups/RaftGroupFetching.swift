@@ -152,6 +152,7 @@ extension RaftGroup {
     private func stopFetching(_ error: LogError) {
         transfers.fetch = nil
         if error.code == .diskFull {
+            snapshots.refused = (core.commitIndex, GroupError(.diskFull, error.message))
             // The leader offers it again.
             return logger.warning("cannot store a fetched snapshot of \(identity.group): \(error)", [:])
         }

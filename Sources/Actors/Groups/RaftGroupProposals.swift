@@ -100,7 +100,7 @@ extension RaftGroup {
     private func enqueue(
         _ proposal: GroupInbox.Proposal, now: MonotonicTime, timestamp: Int64
     ) throws(GroupError) -> UInt64 {
-        if let reason = stopReason ?? withdrawal ?? context.proposalRefusal ?? stall(now: now)
+        if let reason = stopReason ?? withdrawal ?? context.proposalRefusal ?? fetchProblem ?? stall(now: now)
             ?? shortage(for: proposal)
         {
             throw reason
@@ -263,6 +263,14 @@ extension RaftGroup {
     func retryReads(now: MonotonicTime) {
         guard !reads.isEmpty else { return }
         askAgain(now: now) { $0.retryAt <= now }
+        // A replica without disk space does not catch up, so its reads give up after a second.
+        let (problem, limit) = (spaceProblem, settings.requestTimeLimit)
+        let time = problem == nil ? now : now.advanced(by: limit - .seconds(1))
+        for completion in reads.takeWaiting(after: core.appliedIndex, dueBy: time) {
+            let message = GroupError.laggingReplica + "\(identity.group) on \(node)"
+            let error = problem.map { GroupError(.diskFull, "\(message): \($0.message)") }
+            completion.finish(.failure(error ?? GroupError(.timedOut, "\(message) within \(limit)")))
+        }
     }
 
     private func askAgain(now: MonotonicTime, where isDue: (PendingReads.Round) -> Bool) {

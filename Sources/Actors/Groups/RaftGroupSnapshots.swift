@@ -14,6 +14,8 @@ struct SnapshotState {
     var appliedBytes: UInt64 = 0
     /// Set where the disk had no room for one.
     var isDueAt: MonotonicTime?
+    /// Set when a fetch has failed for lack of space, with the commit index at that time.
+    var refused: (commit: LogIndex, error: GroupError)?
     /// When the next one may be taken because the disk is nearly full.
     var isForRoomAt: MonotonicTime?
     /// When unused rows are next deleted for that reason.

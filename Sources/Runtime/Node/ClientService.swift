@@ -90,7 +90,7 @@ final class ClientService: Sendable {
         } catch let problem as Problem {
             // Another node may know more of tokens, and clients go on to one that has not stopped.
             return .failure(WorkflowError(problem.status == 503 ? .stopped : .rejected, problem.detail))
-        } catch let error as WorkflowError where error.code == .unavailable {
+        } catch let error as WorkflowError where error.code == .unavailable || error.code == .diskFull {
             return Result { try node.router.checkIsolation() }.flatMap { .failure(error) }
         } catch {
             return .failure(error)

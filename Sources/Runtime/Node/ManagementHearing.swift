@@ -21,6 +21,8 @@ final class ManagementHearing: Sendable {
     func tick(_ core: NodeCore, hasTokens: Bool) {
         let now = core.loop.now
         guard isFresh(at: now), let leader = core.hosted[ManagementState.group]?.assumeIsolatedLeader else { return }
+        // A full disk can keep the leader's entries out while its heartbeats arrive.
+        guard !hasTokens || !core.isShortOfSpace else { return }
         // A learner remembers a leader that has lost its majority, so it has to ask.
         guard !hasTokens || leader.voters.contains(core.node) else { return }
         let heard = leader.node == core.node ? leader.voters : [leader.node]

@@ -176,9 +176,12 @@ extension NodeServices {
         if group.identity.kind == .workflow {
             let trapped = try await group.withState { ($0 as? WorkflowStateMachine)?.state.trapped(limit: 10) ?? [] }
             status.warnings += trapped.map { "workflow '\($0.id)' is paused: \($0.reason)" }
+            let now = core.loop.wallNow
+            let late = try await group.withState { ($0 as? WorkflowStateMachine)?.lateWakeWarning(at: now) }
+            if let late { status.warnings.append(late) }
         }
         status.workflows.add(counts)
-        return isExecutor && report.stopReason == nil
+        return isExecutor && report.stopReason == nil && !report.isLeftBehind
     }
 
     /// - Returns: what the group has, and whether this node can be given some of it.

@@ -16,6 +16,7 @@ package final class FleetDirectory: Sendable {
     private let departure = Lock<MonotonicTime?>(nil)
     /// See `WorkflowRouter.watchIsolation`.
     let isCutOff = Lock(false)
+    let isLeftBehind = Lock(false)
     /// The fleet has tokens, and this node cannot tell which of them are revoked.
     package let refusesTokens = Lock(false)
     /// See `NodeIdentity.cluster`.

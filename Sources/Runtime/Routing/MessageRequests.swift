@@ -167,6 +167,7 @@ extension WorkflowRouter {
         for node in directory.members(of: group, draw: random) where node != core.node {
             switch try await ask(request, node, group: group) {
             case .value(let reply): return AskQuery.typed(reply)
+            case .failed(let error as WorkflowError) where error.isUnreadableRun: obstacle = error.message
             case .failed(let error): if (error as? WorkflowError)?.code != .unknownWorkflow { throw error }
             case .elsewhere: obstacle = "it is moving to another cluster"
             case .unknown(let reason), .refused(_, let reason), .notHere(let reason), .unknownOutcome(let reason):

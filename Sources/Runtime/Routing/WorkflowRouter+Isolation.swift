@@ -10,9 +10,13 @@ extension WorkflowRouter {
     private static let isolationInterval: Duration = .milliseconds(500)
     private static let silenceMax: Duration = .seconds(2)
 
+    /// See `NodeCore.isLeftBehind`.
+    package var isLeftBehind: Bool { directory.isLeftBehind.withLock { $0 } }
+
     /// - Throws: `WorkflowError` with `stopped`, which makes a client use another node.
     package func checkIsolation() throws {
         try directory.checkMembership()
+        guard !isLeftBehind else { throw WorkflowError(.stopped, "the disk of \(core.node) is full; use another node") }
         guard directory.isCutOff.withLock({ $0 }) else { return }
         throw WorkflowError(.stopped, "\(core.node) cannot reach a majority of its fleet; use another node")
     }
@@ -43,6 +47,8 @@ extension WorkflowRouter {
             count = await seemsCutOff() ? count + 1 : 0
             // A node that has just started has heard of nobody.
             directory.isCutOff.withLock { [count] in $0 = count > 1 }
+            let isLeftBehind = await core.isLeftBehind()
+            directory.isLeftBehind.withLock { $0 = isLeftBehind }
         }
     }
 

@@ -172,6 +172,8 @@ package struct WorkflowRouter: Sendable {
             case .notHere(let why): reason = why
             case .unknownOutcome(let why) where type(of: request).isRepeatable: (reason, mayBeDone) = (why, true)
             case let attempt where isUnreadable(attempt): unreadable = attempt
+            case .failed(let error as WorkflowError) where error.code == .diskFull && type(of: request).isRepeatable:
+                unreadable = .failed(error)
             case let attempt: return attempt
             }
         }

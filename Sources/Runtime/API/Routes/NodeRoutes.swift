@@ -66,7 +66,7 @@ enum NodeRoutes {
         ) { call in
             guard try await call.node.status(withHashes: false).ready else {
                 throw Problem.unavailable(
-                    "node \(call.node.id.rawValue) has not caught up with its groups yet, has a stopped replica, "
+                    "node \(call.node.id.rawValue) has not caught up with its groups yet, has a stopped replica or a full disk, "
                         + "or is no member; see its status"
                 )
             }

@@ -83,7 +83,9 @@ struct BeatTasks: TaskRequest {
     }
 
     func perform(on exchange: NodeTasks) async throws -> Reply {
-        Reply(unknown: beats.indices.filter { !exchange.owned.hear(beats[$0].digest, progress: beats[$0].progress) })
+        let unknown = beats.indices.filter { !exchange.owned.hear(beats[$0].digest, progress: beats[$0].progress) }
+        // Such a node does not learn that its runs have new owners.
+        return Reply(unknown: exchange.router.isLeftBehind ? Array(beats.indices) : unknown)
     }
 }
 
@@ -101,6 +103,7 @@ struct FinishTask: TaskRequest {
     }
 
     func perform(on exchange: NodeTasks) async throws -> Reply {
+        guard !exchange.router.isLeftBehind else { return Reply(isRecorded: nil) }
         let news = outcome.map(TaskAssignment.News.outcome) ?? .released
         return Reply(isRecorded: try await exchange.owned.finish(digest, news))
     }

@@ -228,7 +228,8 @@ extension LogError {
         case .damaged: self = .damagedCheckpoints(path, error.message)
         case .diskFull:
             self.init(
-                .diskFull, "\(path): \(error.message): free space on that disk; the node then resumes automatically")
+                .diskFull,
+                "\(path): \(error.message): free space on that disk; a running node then resumes automatically")
         case .ioFailed, .noLibrary: self.init(.ioFailed, "\(path): \(error.message)")
         }
     }

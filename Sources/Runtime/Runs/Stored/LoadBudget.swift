@@ -1,5 +1,6 @@
 import FlotillaActors
 package import FlotillaIO
+import FlotillaRaft
 import FlotillaValues
 
 /// Chooses the runs of the leader's next `AssignRuns` or `AdvanceQueues`, and limits the bytes that they load from disk.
@@ -25,6 +26,8 @@ package struct LoadBudget: Sendable {
     private var now = MonotonicTime(nanoseconds: 0)
     /// The position of the search for small runs, after the large ones that wait.
     private var hand = Wake.earliest
+
+    fileprivate var isSpent: Bool { bytesMax > 0 && bytes >= bytesMax }
 
     /// Frees the share of the runs that are idle again. Call it before each choice.
     package mutating func refresh(in state: WorkflowState, bytesMax: Int, at now: MonotonicTime) {
@@ -82,6 +85,17 @@ package struct LoadBudget: Sendable {
         loads.append(Load(sequence: sequence, row: entry.row, bytes: entry.rowBytes, time: now))
         bytes += entry.rowBytes
         return true
+    }
+}
+
+extension WorkflowStateMachine {
+    /// Set on a leader whose budget makes sleeps late by several seconds.
+    package func lateWakeWarning(at now: WallTime) -> String? {
+        guard isLeader, wakeBudget.isSpent, let due = state.assignments.firstWake?.time,
+            due < now.nanoseconds &- 5_000_000_000
+        else { return nil }
+        return "sleeps of \(group) end late, because the runs that woke before them use the memory for waking runs: "
+            + "raise --max-memory"
     }
 }
 

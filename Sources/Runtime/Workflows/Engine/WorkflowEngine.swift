@@ -193,16 +193,8 @@ extension WorkflowEngine {
         {
             try await loop.sleep(for: .milliseconds(100))
         }
-        var backoff = Backoff()
-        while true {
-            do {
-                // A restarted node may have much of the log left to apply.
-                return try await environment.client.barrier()
-            } catch let error as GroupError where error.isTemporary {
-                var generator = ClosureGenerator(draw: environment.random)
-                try await loop.sleep(for: backoff.next(using: &generator))
-            }
-        }
+        // A restarted node may have much of the log left to apply.
+        try await environment.catchUp()
     }
 
     /// Gives this node's runs away if other nodes can execute them, after `EngineContext.isStalled` was set.
@@ -257,6 +249,19 @@ extension WorkflowEngine {
 }
 
 extension EngineEnvironment {
+    /// A barrier without a timeout.
+    func catchUp() async throws {
+        var backoff = Backoff()
+        while true {
+            do {
+                return try await client.barrier()
+            } catch let error as GroupError where error.isTemporary {
+                var generator = ClosureGenerator(draw: random)
+                try await loop.sleep(for: backoff.next(using: &generator))
+            }
+        }
+    }
+
     /// Runs `body` on the loop with the group's workflows.
     ///
     /// If `body` looks for a stored run, it finds none, and is called again with that run. It must have no effect until then.
@@ -300,6 +305,9 @@ extension EngineEnvironment {
 extension WorkflowError {
     fileprivate static let unreadableRun = "the run cannot be read on "
 
-    /// Whether one replica's disk has failed, so that another member may have the answer.
-    package var isUnreadableRun: Bool { code == .unexpectedAnswer && message.hasPrefix(Self.unreadableRun) }
+    /// Whether one replica's disk has failed or it lags, so that another member may have the answer.
+    package var isUnreadableRun: Bool {
+        code == .unexpectedAnswer && message.hasPrefix(Self.unreadableRun)
+            || [.diskFull, .unavailable].contains(code) && message.hasPrefix(GroupError.laggingReplica)
+    }
 }

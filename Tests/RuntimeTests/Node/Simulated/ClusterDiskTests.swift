@@ -1,4 +1,8 @@
+import FlotillaActors
 import FlotillaIO
+import FlotillaRaft
+import FlotillaRouting
+import FlotillaRuns
 import FlotillaSimulation
 import Glibc
 import Testing
@@ -125,7 +129,7 @@ import Testing
         }
     }
 
-    @Test("the runs of a follower whose disk is full continue on the other nodes")
+    @Test("a follower whose disk is full is unready, and leaves its runs and its reads to the other nodes")
     func fullFollower() async throws {
         try await withSimulations(seeds: 2, workflows: [Self.writing]) { simulation in
             try await simulation.untilFormed()
@@ -135,10 +139,18 @@ import Testing
             for number in 0..<9 {
                 #expect(try await node.result(of: "r\(number)", as: Int.self, timeout: .seconds(30)) == 12)
             }
+            // The leader stops sending once enough entries are unacknowledged.
+            #expect(try await node.start(Self.writing, id: "last", input: 60).result() == 60)
             #expect(try await Self.isFull(simulation.node(3)))
+            #expect(try await !simulation.node(3).status().ready)
+            let router = try await simulation.node(3).running().router
+            #expect(throws: WorkflowError.self) { try router.checkIsolation() }
+            #expect(try await simulation.node(3).result(of: "last", as: Int.self) == 60)
             try simulation.disk(3).capacity = nil
             try await simulation.wait(until: "it takes runs again", within: .seconds(60)) {
-                try await simulation.node(3).status().ready
+                try await node.running().core.hosted[.common]?.withState {
+                    ($0 as? WorkflowStateMachine)?.state.executors[NodeID(3)]?.isAlive
+                } == true
             }
         }
     }

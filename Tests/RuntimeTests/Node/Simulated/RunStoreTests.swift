@@ -128,12 +128,15 @@ import Testing
             await simulation.skip(.seconds(600))
             if kind == "hold" {
                 await simulation.advance(by: .seconds(20))
-                try await until(12, areStoredIn: simulation)
+                try await until(13, areStoredIn: simulation)
                 let overdue = try await node.running().runStoreGauges().first {
                     $0.name == "flotilla_dormant_overdue_seconds"
                 }
                 #expect((20..<120).contains(overdue?.value ?? 0))
                 try await node.resumeFleet()
+                try await simulation.wait(until: "the leader warns") {
+                    try await node.status().warnings.contains { $0.contains("end late") }
+                }
             }
             #expect(try await simulation.result(of: "r12", as: Int.self) == 0)
             for id in 0..<12 { #expect(try await simulation.result(of: "r\(id)", as: Int.self) == 10_000) }
@@ -253,20 +256,6 @@ import Testing
             try await node.setQueue("q", .init(concurrency: 1))
             #expect(try await node.result(of: "r89", as: Int.self) == 89)
             #expect(effects.withLock { $0 } == Array(0..<90))
-        }
-    }
-
-    @Test("runs that become due during a hold stay on disk until it ends")
-    func hold() async throws {
-        try await withSimulation(seed: 1, workflows: [waiting], configure: Self.configure) { simulation in
-            for input in 0..<10 { try await simulation.submit(waiting, id: "r\(input)", input: input) }
-            try await until(10, areStoredIn: simulation)
-            _ = try await simulation.node(1).holdFleet()
-            await simulation.skip(.seconds(600))
-            await simulation.advance(by: .seconds(10))
-            try await until(10, areStoredIn: simulation)
-            try await simulation.node(1).resumeFleet()
-            try await finish(0..<10, simulation)
         }
     }
 

@@ -52,6 +52,11 @@ extension WorkflowEngine {
             // The answer may show records that are not committed yet. If they are lost, a replay answers instead.
             let areCommitted = Promise<Bool>()
             here.afterWrites { areCommitted.fulfill($0) }
+            // A full disk would keep them back forever.
+            let (loop, isOpen) = (environment.loop, areCommitted.value == nil)
+            let timer =
+                isOpen ? loop.promise(areCommitted, fulfilledAt: loop.now.advanced(by: .seconds(5)), with: false) : nil
+            defer { timer?.cancel() }
             if try await areCommitted.wait() { return try result.get() }
         }
         guard let definition = definitions[run.type] ?? newerDefinition(ofObject: run, key) else {

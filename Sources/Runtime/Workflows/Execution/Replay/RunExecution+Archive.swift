@@ -161,7 +161,8 @@ extension RunExecution {
         guard error.code == .damaged, !isDryRun else { return .store }
         // A replica that installs a snapshot gets no history for runs that have moved or been pruned since. Its own
         // state does not show that yet, so this read goes through the leader.
-        let isStale = try? await environment.readMachine { [key, epoch, runID = recorded.runID] machine in
+        guard (try? await environment.catchUp()) != nil else { return .store }
+        let isStale = try? await environment.withMachine { [key, epoch, runID = recorded.runID] machine in
             machine.state.runs.read(key) { $0.runID != runID || $0.epoch != epoch || $0.status.isEndOfBody } ?? true
         }
         if isStale == true { return .staleRun }
