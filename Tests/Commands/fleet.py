@@ -59,6 +59,10 @@ class Client:
     def result(self, run_id):
         return self.run("workflow", "result", run_id).json
 
+    def metrics(self):
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{self.http}/metrics") as page:
+            return page.read().decode()
+
     def request(self, path, body=None):
         """For what no command does, and for setting up many runs cheaply."""
         data = None if body is None else json.dumps(body).encode()

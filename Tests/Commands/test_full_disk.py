@@ -1,9 +1,11 @@
 """The runbook for a full disk, on a small tmpfs."""
 
 import base64
+import os
 import random
 import re
 import shutil
+import signal
 import subprocess
 import urllib.error
 from pathlib import Path
@@ -12,8 +14,12 @@ from fleet import Client, CommandTest, Node, new_directory, serve
 from processes import Settings, eventually
 
 
+def child_of(pid):
+    return int(Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0])
+
+
 class FullDisk(CommandTest):
-    def small_node(self):
+    def small_node(self, *wrapper):
         """Returns the first node of a fleet, its process, and its disk as seen from outside."""
         disk = new_directory()
         sandbox = [
@@ -41,6 +47,7 @@ class FullDisk(CommandTest):
         process = serve(
             self.addCleanup,
             *sandbox,
+            *wrapper,
             Settings.executable,
             "node",
             "run",
@@ -52,8 +59,20 @@ class FullDisk(CommandTest):
         )
         node = Client(re.search(r" http=(\S+)", process.wait_for(r"the node has started.*\n")[0])[1])
         self.until(lambda: node.json("status"), ready=True)
-        children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text()
-        return node, process, Path(f"/proc/{children.split()[0]}/root{disk}")
+        return node, process, Path(f"/proc/{child_of(process.pid)}/root{disk}")
+
+    def test_a_node_restarts_after_a_killed_compaction_has_filled_it(self):
+        node, process, disk = self.small_node("sh", "-c", '"$@"; exec "$@"', "twice")
+        node.start("r", ["step:a"])
+        result = node.result("r")
+        eventually(lambda: self.assertRegex(node.metrics(), r"flotilla_stored_runs\S* 1\n"))
+        leftover = disk / "data/checkpoints/000900.sst"
+        leftover.write_bytes(bytes(shutil.disk_usage(disk).free - (200 << 10)))
+        os.kill(child_of(child_of(process.pid)), signal.SIGKILL)
+        node = Client(process.wait_for(r"(?s)the node has started.*the node has started[^\n]* http=(\S+)\s")[1])
+        self.until(lambda: node.json("status"), ready=True)
+        self.assertEqual(node.result("r"), result)
+        eventually(lambda: self.assertFalse(leftover.exists()))
 
     def test_one_node_of_three_stops_no_run_and_gives_up_its_leadership(self):
         node, process, disk = self.small_node()

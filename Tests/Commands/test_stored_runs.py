@@ -2,7 +2,6 @@
 
 import re
 import shutil
-import urllib.request
 
 from fleet import CommandTest, Fleet, Node
 from processes import eventually, run
@@ -43,8 +42,7 @@ class StoredRuns(CommandTest):
             assert sizes and max(sizes) < 300_000, sizes
 
         eventually(has_small_snapshots)
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{node.http}/metrics") as page:
-            gauges = dict(re.findall(r"^(flotilla_stored_\w+) (\d+)$", page.read().decode(), re.MULTILINE))
+        gauges = dict(re.findall(r"^(flotilla_stored_\w+) (\d+)$", node.metrics(), re.MULTILINE))
         self.assertGreaterEqual(int(gauges["flotilla_stored_runs"]), RUNS)
         self.assertGreater(int(gauges["flotilla_stored_run_bytes"]), RUNS * 300_000)
         fleet.kill(7)

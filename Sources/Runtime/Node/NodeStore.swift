@@ -50,7 +50,10 @@ struct NodeStore: Sendable {
             let (recovered, hints, lineage) = try await environment.logWorker.call(on: environment.loop) {
                 if let directory = configuration.dataDirectory {
                     try RestoredDirectory.checkIsFinished(directory, files: environment.fileSystem)
-                    if environment.fileSystem is PosixFileSystem { try loadBundledRocksDB() }
+                    if environment.fileSystem is PosixFileSystem {
+                        try loadBundledRocksDB()
+                        Ballast(of: directory).releaseIfNeeded()
+                    }
                 }
                 let recovered = try store.open()
                 var random = SeededGenerator(seed: ~environment.seed)
@@ -137,7 +140,9 @@ struct NodeStore: Sendable {
     static func historyStore(in directory: String, files: any FileSystem) throws(LogError) -> any CheckpointStore {
         // RocksDB reaches the machine's own disk by itself, which a simulated node must not.
         guard files is PosixFileSystem else { return try MemoryCheckpointStore(directory: directory, files: files) }
-        return try RocksDBCheckpointStore(directory: directory)
+        let store = try RocksDBCheckpointStore(directory: directory)
+        Ballast(of: directory).refill()
+        return store
     }
 
     /// Records who this node is; for a founder, also the first entry of each group.
