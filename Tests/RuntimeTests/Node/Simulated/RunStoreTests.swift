@@ -261,8 +261,10 @@ import Testing
 
     @Test("the signals of a queued run count for the cache")
     func queuedSignals() async throws {
-        try await withSimulation(seed: 1, workflows: [waiting], configure: { $0.limits.runCacheBytes = 50_000 }) {
-            simulation in
+        @Sendable func configure(_ configuration: inout NodeConfiguration) {
+            configuration.limits.runCacheBytes = 50_000
+        }
+        try await withSimulation(seed: 1, workflows: [waiting], configure: configure) { simulation in
             let node = try simulation.node(1)
             try await node.setQueue("q", .init(concurrency: 0))
             try await node.start(waiting, id: "a", input: 1, options: .init(queue: "q"))
