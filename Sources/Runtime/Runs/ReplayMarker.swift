@@ -84,6 +84,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case spared
         /// The function has read this checkpoint after its value was dropped.
         case recomputed
+        /// This fork lacks what steps wrote to this checkpoint. The value counts the function's writes that those had replaced.
+        case omitted
     }
 
     package var kind: Kind
@@ -140,6 +142,10 @@ extension StepKey {
     /// Hands a checkpoint key or a stream from the function to its steps, or back. See `CheckpointWriter`.
     package static func writer(of name: ByteText, _ number: UInt64) -> StepKey {
         StepKey(InnerKey.text("writer/\(name)"), number)
+    }
+
+    package static func omitted(_ checkpoint: ByteText) -> StepKey {
+        ReplayMarker(.omitted, RecordKey(.step, StepKey(checkpoint.text, 0))).key
     }
 
     /// In a fork, the workflow ID and the run ID of the run that started an inherited child.

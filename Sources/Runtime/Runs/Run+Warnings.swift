@@ -97,7 +97,8 @@ extension ReplayMarker {
             .awaited,
             .inexact,
             .stale,
-            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared:
+            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared,
+            .omitted:
             nil
         }
     }

@@ -45,6 +45,8 @@ package struct ForkArchive: Hashable, Sendable {
     package var values: [Series] = []
     /// From `FeatureLevel.release4` on: those that the function has written to.
     package var positions: [Positions] = []
+    /// From `FeatureLevel.release4` on: the checkpoints that steps have written to, and that did not fit.
+    package var omitted: [ByteText] = []
     /// What was recorded before this time comes along.
     package var before: Int64
     /// At that time the step was recorded that the fork does again.
@@ -89,6 +91,7 @@ extension ForkArchive {
                 writer.packed(2, series.times.map { UInt64(bitPattern: $0) })
             }
         }
+        for name in omitted { writer.stringAlways(6, name.text) }
     }
 
     package init(from reader: inout ProtobufReader) throws(WireError) {
@@ -106,6 +109,7 @@ extension ForkArchive {
             case 5:
                 var inner = try reader.message()
                 positions.append(try Positions(from: &inner))
+            case 6: omitted.append(ByteText(try reader.string()))
             default: throw reader.unknownField(in: "what a fork brings along")
             }
         }

@@ -3,8 +3,10 @@ import FlotillaIO
 import FlotillaValues
 
 /// Collects the checkpoints that a fork inherits. If they do not fit, their oldest values are dropped, as by `keepLast`.
+/// A checkpoint that still does not fit is omitted.
 package struct InheritedCheckpoints {
     package private(set) var series: [ForkArchive.Series] = []
+    package private(set) var omitted: [ByteText] = []
     package private(set) var room: Int
     /// Only earlier records are read.
     private var before: Int64
@@ -32,8 +34,9 @@ package struct InheritedCheckpoints {
             room = earlier.reduce(room) { $0 - ForkArchive.size(of: $1) }
             if room < 0 { shrink() }
             guard room >= 0 else {
-                throw WorkflowError(
-                    .invalidInput, "checkpoint '\(key.name)' is too large for a fork; fork from an earlier step")
+                room = series.removeLast().records.reduce(room) { $0 + ForkArchive.size(of: $1) }
+                oldest = (place, 0)
+                return omitted.append(key.name)
             }
         }
     }

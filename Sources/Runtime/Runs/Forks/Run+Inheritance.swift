@@ -91,6 +91,18 @@ extension Run {
         }
     }
 
+    /// Marks a checkpoint, so that no step takes an older value, or none, for the one that the fork lacks.
+    fileprivate mutating func noteOmitted(_ name: ByteText, of source: Run, before end: Int64, _ context: ApplyContext)
+    {
+        var (turn, start, functionWrites) = (UInt64(0), UInt64(0), UInt64(0))
+        while let marker = source.steps[.writer(of: name, turn)], marker.recordedAt < end {
+            let number = max(start, UInt64(String(decoding: marker.value, as: UTF8.self)) ?? 0)
+            if turn.isMultiple(of: 2) { functionWrites += number - start }
+            (turn, start) = (turn + 1, number)
+        }
+        if turn > 0 { record(Array("\(functionWrites)".utf8), as: .omitted(name), context) }
+    }
+
     /// Keeps the children that were started before the moment, so that they do not run again. A child that did not
     /// complete is started again if the fork may wait for it, unless the function had seen its end.
     mutating func inheritChildren(of source: Run, _ address: RunAddress, before moment: Int64, _ context: ApplyContext)
@@ -138,10 +150,11 @@ extension WorkflowState {
         _ archive: ForkArchive, of source: Run, before moment: Int64, in run: inout Run, _ key: RunKey,
         _ context: ApplyContext
     ) {
-        guard !archive.values.isEmpty else { return }
+        guard !archive.values.isEmpty || !archive.omitted.isEmpty else { return }
         var end = archive.lastStepAt(before: moment)
         run.steps.visit { if !InnerKey.isInner($0) { end = max(end, $1.recordedAt) } }
         run.attempts.visit { end = max(end, $1.failedAt) }
+        for name in archive.omitted { run.noteOmitted(name, of: source, before: end, context) }
         let owner = run.checkpointRun(key, in: context.group)
         for series in archive.values {
             let records = series.records.enumerated().prefix { $1.sequence == $0 && $1.recordedAt < end }.map(\.element)

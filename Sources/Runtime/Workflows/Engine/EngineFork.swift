@@ -106,12 +106,13 @@ extension WorkflowEngine {
                 }
                 found.series.append(series)
             }
-            // A step can read a checkpoint, so those come before the streams, and none is left out.
+            // A step can read a checkpoint, so those come before the streams.
             var inherited = InheritedCheckpoints(of: source, for: found, room: room)
             for (name, latest) in written where !StreamKey.isStream(name) {
                 try await inherited.read(CheckpointKey(run: owner, name: name), count: latest.count, from: journal)
             }
-            (found.values, room) = (inherited.series, inherited.room)
+            (found.values, found.omitted, room) = (inherited.series, inherited.omitted, inherited.room)
+            var lacking = found.omitted
             for (name, latest) in written where StreamKey.isStream(name) {
                 var series = ForkArchive.Series(name: name, end: latest.count)
                 let roomBefore = room
@@ -126,6 +127,9 @@ extension WorkflowEngine {
                     continue
                 }
                 room = roomBefore
+                lacking.append(name)
+            }
+            for name in lacking {
                 environment.logger.warning(
                     "a fork lacks what earlier steps wrote, because that is too large",
                     ["source": id.printable, "name": name.text.printable, "limit": "\(roomMax)"])

@@ -219,4 +219,36 @@ import Testing
             #expect(try await simulation.result(of: "fork", as: Int.self) == 1_800_008)
         }
     }
+
+    @Test(
+        "a fork starts without a checkpoint that does not fit, and only a read of the lost value fails",
+        arguments: ["other", "lost", "replaced by the function", "replaced by the step"])
+    func omittedFromFork(mode: String) async throws {
+        let workflow = Workflow("large", version: 1) { (_: Int, context: WorkflowContext) async throws -> Int in
+            try await context.checkpoint("k8", "old")
+            try await context.step("first") { _ in
+                for number in 0..<9 {
+                    try await context.checkpoint("k\(number)", String(repeating: "x", count: 900_000))
+                }
+                try await context.checkpoint("k9", "other")
+            }
+            if mode == "replaced by the function" { try await context.checkpoint("k8", "newer") }
+            return try await context.step("second") { _ in
+                if mode == "replaced by the step" { try await context.checkpoint("k8", "newer") }
+                return try await context.checkpoint(mode == "other" ? "k9" : "k8", as: String.self)?.utf8.count ?? 0
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [workflow]) { simulation in
+            _ = try await simulation.submit(workflow, id: "a", input: 0).result()
+            _ = try await simulation.node(1).fork("a", from: "second", occurrence: 0, id: "fork")
+            if mode == "lost" {
+                let error = await #expect(throws: (any Error).self) {
+                    try await simulation.result(of: "fork", as: Int.self)
+                }
+                #expect(String(describing: error).contains("was too large for the fork"))
+            } else {
+                #expect(try await simulation.result(of: "fork", as: Int.self) == 5)
+            }
+        }
+    }
 }

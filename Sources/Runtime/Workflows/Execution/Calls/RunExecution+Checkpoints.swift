@@ -159,6 +159,12 @@ extension RunExecution {
 
     /// The state lacks the last value of a run that was archived before a retry, and of a fork that inherited a dropped one.
     private func latestInsideStep(of key: ByteText) async throws -> [UInt8]? {
+        guard !withWriter(of: key, { $0.lacksLatest(in: recorded) }) else {
+            throw WorkflowError(
+                .wrongState,
+                "checkpoint '\(key)' was too large for the fork; fork from an earlier step, or start a new run"
+            ).permanent
+        }
         if let latest = withWriter(of: key, { $0.latest }) { return latest }
         guard let count = recorded.checkpoints[key]?.count, count > 0 else { return nil }
         let record = RecordKey(.checkpoint, StepKey(key.text, count - 1))

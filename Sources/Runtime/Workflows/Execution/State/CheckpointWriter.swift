@@ -52,6 +52,12 @@ struct CheckpointWriter {
     /// How many of the recorded values the function wrote. Valid before the first claim.
     var functionWriteCount: UInt64 { writtenBySteps.reduce(recordedCount) { $0 - UInt64($1.count) } }
 
+    /// Whether the last value is one that this fork has not inherited.
+    func lacksLatest(in run: Run) -> Bool {
+        guard markerCount == 0, let marker = run.steps[.omitted(name)] else { return false }
+        return written <= UInt64(String(decoding: marker.value, as: UTF8.self)) ?? 0
+    }
+
     /// See `Run.inheritedPositions`.
     func inheritedPosition(of number: UInt64) -> Int64? { inherited.first { number < $0.count }?[Int(number)] }
 
