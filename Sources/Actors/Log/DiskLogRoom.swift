@@ -28,10 +28,12 @@ extension DiskLog {
     private func measuredShortage(_ room: DiskRoom?) -> LogError? {
         guard let room else { return nil }
         guard room.left < (snapshotBytes ?? 0) + (shortage == nil ? room.kept : 2 * room.kept) else { return nil }
+        let needed = ((snapshotBytes ?? 0) + 2 * room.kept) >> 20 + 1
         return LogError(
             .diskFull,
             "the disk of \(directory) has only \(room.left >> 20) MiB left, which are reserved for a snapshot and for "
-                + "commands that free space: prune finished workflows, terminate others, or free disk space")
+                + "commands that free space: prune finished workflows, terminate others, or free disk space, "
+                + "until \(needed) MiB are left")
     }
 
     /// Without a shortage dead entries go with their segment, once all of it is dead.

@@ -300,6 +300,6 @@ extension LogError {
         }
         guard error.isOutOfSpace else { return .io(error) }
         return LogError(
-            .diskFull, "\(error): free space on that disk; a running node then resumes automatically")
+            .diskFull, "\(error): free space on that disk")
     }
 }

@@ -46,6 +46,7 @@
     X(options_set_keep_log_file_num) \
     X(options_set_max_bytes_for_level_base) \
     X(options_set_max_compaction_bytes) \
+    X(options_set_manifest_preallocation_size) \
     X(options_set_max_manifest_file_size) \
     X(options_set_max_open_files) \
     X(options_set_max_total_wal_size) \

@@ -38,17 +38,19 @@ public struct DiskRoom: Hashable, Sendable {
     /// The space that a node reserves for commands that free space: 64 MiB, or an eighth of a small disk.
     public var kept: UInt64 { min(64 << 20, size / 8) }
 
+    /// The size of the run store's files. A compaction rewrites up to about eight, which must fit into the reserve.
+    package var storeFileBytes: UInt64 { max(256 << 10, kept / 16) }
+
     /// Work that takes space before it frees any.
     package enum Use { case snapshot, fetchedRows, fetchedSnapshot, compaction }
 
     /// Whether work may continue inside the reserve. Each kind leaves space for the work that can undo it, and for a restart.
     package func allows(_ use: Use) -> Bool {
-        let compactionBytes: UInt64 = 12 << 20
-        return switch use {
+        switch use {
         case .snapshot: left >= kept / 2
-        case .fetchedRows: left >= min(kept, 2 * compactionBytes)
+        case .fetchedRows: left >= min(kept, 24 << 20)
         case .fetchedSnapshot: left >= kept / 4
-        case .compaction: left > compactionBytes
+        case .compaction: left > 3 * storeFileBytes
         }
     }
 }

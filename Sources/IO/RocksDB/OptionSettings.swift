@@ -45,7 +45,9 @@ struct OptionSettings {
         functions.options_set_max_bytes_for_level_base(options, 4 * fileBytes)
         functions.options_set_max_compaction_bytes(options, 4 * fileBytes)
         // The manifest logs every file, up to 1 GiB by default.
-        functions.options_set_max_manifest_file_size(options, 64 << 20)
+        functions.options_set_max_manifest_file_size(options, fileBytes < 4 << 20 ? wanted.writeBufferBytes : 64 << 20)
+        // The default of 4 MiB would take the space that a start on a full disk has.
+        functions.options_set_manifest_preallocation_size(options, 64 << 10)
     }
 
     /// An open database keeps what it needs of them.

@@ -65,7 +65,9 @@ enum BackupCommands {
             }
         } catch {
             await environment.shutdown()
-            throw (error as? LogError).map { CommandError($0.message) } ?? error
+            guard let known = error as? LogError else { throw error }
+            let advice = ", and restore again. A restore needs twice the space of the runs"
+            throw CommandError(known.message + (known.code == .diskFull ? advice : ""))
         }
         await environment.shutdown()
         Terminal.write(text(of: contents))

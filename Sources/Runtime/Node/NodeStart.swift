@@ -88,7 +88,7 @@ struct NodeStart {
         do {
             try await core.host(recovered, snapshots: store.snapshots)
         } catch let error as ApplyError {
-            throw NodeError(.dataUnusable, "a snapshot cannot be restored: \(error)")
+            throw NodeError(.dataUnusable, "a snapshot cannot be restored: \(error.message)")
         } catch let error as GroupError {
             throw NodeError(.dataUnusable, error.message)
         }

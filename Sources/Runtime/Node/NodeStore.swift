@@ -140,9 +140,7 @@ struct NodeStore: Sendable {
     static func historyStore(in directory: String, files: any FileSystem) throws(LogError) -> any CheckpointStore {
         // RocksDB reaches the machine's own disk by itself, which a simulated node must not.
         guard files is PosixFileSystem else { return try MemoryCheckpointStore(directory: directory, files: files) }
-        let store = try RocksDBCheckpointStore(directory: directory)
-        Ballast(of: directory).refill()
-        return store
+        return try RocksDBCheckpointStore(directory: directory)
     }
 
     /// Records who this node is; for a founder, also the first entry of each group.

@@ -121,6 +121,7 @@ extension CheckpointJournal {
 
     /// Makes the status warn until the node is restarted.
     package func noteDamage(_ error: LogError) {
+        guard error.code != .diskFull else { return }
         guard rowAccess.damage.withLock({ first in exchange(&first, with: first ?? error) }) == nil else { return }
         logger.error("cannot read a stored run", ["reason": error.message])
     }

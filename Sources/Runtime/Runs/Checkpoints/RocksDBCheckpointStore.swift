@@ -12,6 +12,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
 
     private let database: RocksDatabase
     private let compactor: StoreCompactor
+    private let ballast: Ballast?
     private let path: String
     private let scans = Lock<[HistoryScan]>([])
 
@@ -20,10 +21,12 @@ package final class RocksDBCheckpointStore: CheckpointStore {
     ///   - isReadOnly: changes nothing, and fails if there is no database.
     package init(directory: String, isReadOnly: Bool = false) throws(LogError) {
         path = DataDirectory.historyDirectory(of: directory)
+        ballast = isReadOnly ? nil : Ballast(of: directory)
+        ballast?.releaseIfNeeded()
         var options = RocksDatabase.Options()
         // Of a store of 0.1.0, which had a write-ahead log.
         options.keepsWhatIsBeforeDamage = !isReadOnly
-        options.writeBufferBytes = 4 << 20
+        options.writeBufferBytes = Int(PosixFileSystem().room(at: directory)?.storeFileBytes ?? 4 << 20)
         options.cacheBytes = 4 << 20
         options.hasSmallFiles = true
         do throws(RocksDBError) {
@@ -33,6 +36,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
             throw LogError(checkpoints: path, error)
         }
         compactor = StoreCompactor(database, family: Self.family)
+        ballast?.refill()
     }
 
     package func reclaim() {
@@ -163,6 +167,7 @@ package final class RocksDBCheckpointStore: CheckpointStore {
         } catch {
             throw LogError(checkpoints: path, error)
         }
+        ballast?.refill()
     }
 
     package func scan(_ group: GroupID) -> HistoryScan {
@@ -226,10 +231,7 @@ extension LogError {
     package init(checkpoints path: String, _ error: RocksDBError) {
         switch error.code {
         case .damaged: self = .damagedCheckpoints(path, error.message)
-        case .diskFull:
-            self.init(
-                .diskFull,
-                "\(path): \(error.message): free space on that disk; a running node then resumes automatically")
+        case .diskFull: self.init(.diskFull, "\(path): \(error.message): free space on that disk")
         case .ioFailed, .noLibrary: self.init(.ioFailed, "\(path): \(error.message)")
         }
     }
