@@ -24,7 +24,7 @@ package struct InheritedCheckpoints {
     }
 
     package mutating func read(_ key: CheckpointKey, count: UInt64, from journal: CheckpointJournal) async throws {
-        let place = series.count
+        let (place, unchanged) = (series.count, self)
         series.append(ForkArchive.Series(name: key.name, end: count))
         while !series[place].isCut, case let next = UInt64(series[place].records.count), next < count {
             let page = try await journal.page(of: key, from: next, limit: 256, until: count)
@@ -34,8 +34,7 @@ package struct InheritedCheckpoints {
             room = earlier.reduce(room) { $0 - ForkArchive.size(of: $1) }
             if room < 0 { shrink() }
             guard room >= 0 else {
-                room = series.removeLast().records.reduce(room) { $0 + ForkArchive.size(of: $1) }
-                oldest = (place, 0)
+                self = unchanged
                 return omitted.append(key.name)
             }
         }

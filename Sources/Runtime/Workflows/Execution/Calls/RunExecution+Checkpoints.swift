@@ -162,7 +162,7 @@ extension RunExecution {
         guard !withWriter(of: key, { $0.lacksLatest(in: recorded) }) else {
             throw WorkflowError(
                 .wrongState,
-                "checkpoint '\(key)' was too large for the fork; fork from an earlier step, or start a new run"
+                "checkpoint '\(key)' was too large for the fork; fork the original run from an earlier step"
             ).permanent
         }
         if let latest = withWriter(of: key, { $0.latest }) { return latest }

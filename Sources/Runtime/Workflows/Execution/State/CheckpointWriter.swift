@@ -25,6 +25,8 @@ struct CheckpointWriter {
     /// The recorded numbers that steps wrote, in order.
     private(set) var writtenBySteps: ArraySlice<Range<UInt64>> = []
     private var markerCount: UInt64 = 0
+    /// The number of the first value of a step, which may not be recorded yet.
+    private var firstOfSteps: UInt64?
     /// The function's next number while it is replayed.
     private var replayed: UInt64 = 0
     private var claimed: UInt64
@@ -47,6 +49,7 @@ struct CheckpointWriter {
             markerCount += 1
         }
         if let start { writtenBySteps.append(start..<count) }
+        firstOfSteps = writtenBySteps.first { !$0.isEmpty }?.lowerBound
     }
 
     /// How many of the recorded values the function wrote. Valid before the first claim.
@@ -54,7 +57,7 @@ struct CheckpointWriter {
 
     /// Whether the last value is one that this fork has not inherited.
     func lacksLatest(in run: Run) -> Bool {
-        guard markerCount == 0, let marker = run.steps[.omitted(name)] else { return false }
+        guard written <= firstOfSteps ?? .max, let marker = run.steps[.omitted(name)] else { return false }
         return written <= UInt64(String(decoding: marker.value, as: UTF8.self)) ?? 0
     }
 
@@ -78,7 +81,10 @@ struct CheckpointWriter {
         return Slot(number: replayed - 1)
     }
 
-    mutating func claimForStep() -> Slot { claim(changesWriter: markerCount.isMultiple(of: 2)) }
+    mutating func claimForStep() -> Slot {
+        firstOfSteps = firstOfSteps ?? claimed
+        return claim(changesWriter: markerCount.isMultiple(of: 2))
+    }
 
     private mutating func claim(changesWriter: Bool) -> Slot {
         let slot = Slot(number: claimed, marker: changesWriter ? StepKey.writer(of: name, markerCount) : nil)
