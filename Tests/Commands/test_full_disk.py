@@ -19,7 +19,7 @@ def child_of(pid):
 
 
 class FullDisk(CommandTest):
-    def small_node(self, *wrapper):
+    def small_node(self, *wrapper, size=400 << 20):
         """Returns the first node of a fleet, its process, and its disk as seen from outside."""
         disk = new_directory()
         sandbox = [
@@ -28,7 +28,7 @@ class FullDisk(CommandTest):
             "/",
             "/",
             "--size",
-            str(400 << 20),
+            str(size),
             "--tmpfs",
             disk,
         ]
@@ -114,3 +114,27 @@ class FullDisk(CommandTest):
         self.assertEqual(node.text("workflow", "prune", "--finished"), "Removed 160 workflows.\n")
         eventually(start_one)
         self.assertEqual(node.json("workflow", "count")["count"], len(waiting) + 1)
+
+    def test_a_prune_frees_a_disk_of_64_mib_that_holds_streams(self):
+        node, _, disk = self.small_node(size=64 << 20)
+        for number in range(30):
+            noise = base64.b64encode(random.Random(number).randbytes(150_000)).decode()
+            node.request("/v1/workflows", {"type": "sample_words", "id": f"r{number}", "input": ["emit:" + noise]})
+            node.result(f"r{number}")
+        eventually(lambda: self.assertRegex(node.metrics(), r"flotilla_stored_runs\S* 30\n"))
+
+        def folder_bytes(pattern):
+            return sum(path.stat().st_size for path in disk.glob(pattern))
+
+        def fill():
+            with (disk / "filler").open("ab") as filler:
+                filler.write(bytes(max(0, shutil.disk_usage(disk).free - (7 << 20))))
+
+        def check_size(pattern, limit):
+            fill()
+            self.assertLess(folder_bytes(pattern), limit)
+
+        eventually(lambda: check_size("data/log/*", 6 << 20))
+        self.assertGreater(folder_bytes("data/checkpoints/*.sst"), 4 << 20)
+        self.assertEqual(node.text("workflow", "prune", "--finished"), "Removed 30 workflows.\n")
+        eventually(lambda: check_size("data/checkpoints/*.sst", 1 << 20))
