@@ -1,6 +1,6 @@
 import FlotillaActors
 import FlotillaIO
-import FlotillaValues
+package import FlotillaValues
 
 /// Collects the checkpoints that a fork inherits. If they do not fit, their oldest values are dropped, as by `keepLast`.
 /// A checkpoint that still does not fit is omitted.
