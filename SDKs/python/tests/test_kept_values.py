@@ -123,6 +123,26 @@ async def test_the_default_of_the_node_applies_on_a_worker_before_and_after_a_re
             assert await run.checkpoints("read") == [3, 4, 5, 6, 7]
 
 
+@flotilla.step
+async def read_count() -> int | None:
+    return await flotilla.latest("count", int)
+
+
+async def test_a_step_on_a_worker_reads_the_value_that_the_function_has_just_written() -> None:
+    @flotilla.workflow
+    async def reads_back() -> list[int | None]:
+        reads = []
+        for number in range(40):
+            await flotilla.checkpoint("count", number)
+            reads.append(await read_count())
+        return reads
+
+    with stock_node() as address:
+        async with worker_with(address, reads_back) as worker:
+            for run in [await worker.start(reads_back) for _ in range(16)]:
+                assert await run.result() == list(range(40))
+
+
 async def test_a_reader_can_skip_dropped_values_and_a_browser_is_notified() -> None:
     @flotilla.workflow
     async def outruns() -> None:

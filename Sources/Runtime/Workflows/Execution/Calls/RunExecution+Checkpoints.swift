@@ -56,6 +56,7 @@ extension RunExecution {
             write(bytes, to: key, slot, keepLast) { if let error = $0 { self.fail(record, error) } }
         }
         guard case .outcome(.value(let latest)) = reply else { throw unexpected(record) }
+        withWriter(of: key) { $0.note(latest.isEmpty ? bytes : latest, in: slot) }
         let wasDropped = latest.isEmpty && slot.number < recorded.checkpoints[key]?.dropped ?? 0
         state.withLock {
             $0.checkpoints.didWrite(latest.isEmpty ? bytes : latest, as: record.key, wasDropped: wasDropped)

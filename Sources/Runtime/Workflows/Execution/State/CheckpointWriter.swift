@@ -34,11 +34,13 @@ struct CheckpointWriter {
     private var queue: [UInt64: Write] = [:]
     /// The last value of either writer.
     private(set) var latest: [UInt8]?
+    /// The number behind `latest`. It leads `written` if a record is delivered before its proposal is answered.
+    private var known: UInt64
 
     init(_ name: ByteText, in run: Run) {
         let last = run.checkpoints[name]
         let count = last?.count ?? 0
-        (self.name, recordedCount, claimed, written) = (name, count, count, count)
+        (self.name, recordedCount, claimed, written, known) = (name, count, count, count, count)
         inherited = run.inheritedPositions(of: name)
         latest = last.flatMap { $0.value.isEmpty ? nil : $0.value }
         var start: UInt64?
@@ -57,8 +59,8 @@ struct CheckpointWriter {
 
     /// Whether the last value is one that this fork has not inherited.
     func lacksLatest(in run: Run) -> Bool {
-        guard written <= firstOfSteps ?? .max, let marker = run.steps[.omitted(name)] else { return false }
-        return written <= UInt64(String(decoding: marker.value, as: UTF8.self)) ?? 0
+        guard known <= firstOfSteps ?? .max, let marker = run.steps[.omitted(name)] else { return false }
+        return known <= UInt64(String(decoding: marker.value, as: UTF8.self)) ?? 0
     }
 
     /// See `Run.inheritedPositions`.
@@ -96,7 +98,8 @@ struct CheckpointWriter {
     /// Counts a value as written, if no write or marker must come first. The caller keeps the order from then on.
     mutating func skipQueue(_ slot: Slot, value: [UInt8]) -> Bool {
         guard slot.marker == nil, slot.number == written else { return false }
-        (written, latest) = (slot.number + 1, value)
+        written = slot.number + 1
+        note(value, in: slot)
         return true
     }
 
@@ -105,5 +108,13 @@ struct CheckpointWriter {
     /// Returns the write whose turn it is. The state machine refuses gaps, so only one is in flight.
     mutating func takeNext() -> Write? { queue.removeValue(forKey: written) }
 
-    mutating func didWrite(_ write: Write) { (written, latest) = (write.slot.number + 1, write.value) }
+    mutating func didWrite(_ write: Write) {
+        written = write.slot.number + 1
+        note(write.value, in: write.slot)
+    }
+
+    /// Makes a value visible to steps, unless a later one is.
+    mutating func note(_ value: [UInt8], in slot: Slot) {
+        if slot.number >= known { (known, latest) = (slot.number + 1, value) }
+    }
 }
