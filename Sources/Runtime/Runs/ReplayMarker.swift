@@ -84,7 +84,7 @@ package struct ReplayMarker: Hashable, Sendable {
         case spared
         /// The function has read this checkpoint after its value was dropped.
         case recomputed
-        /// This fork lacks what steps wrote to this checkpoint. The value counts the function's writes that those had replaced.
+        /// This fork lacks what steps wrote to this series. The value counts the function's writes that those had replaced.
         case omitted
     }
 

@@ -80,6 +80,7 @@ extension ReplayMarker {
         case .recomputed:
             "the function read checkpoint '\(call.key.name)' after its value was dropped, and got the argument of the "
                 + "replayed write; that differs if it is not deterministic, or if a deploy has changed it"
+        case .omitted: "this fork lacks what earlier steps wrote to '\(call.key.name)', because that was too large"
         case .undone:
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
         case .doubtful:
@@ -97,8 +98,7 @@ extension ReplayMarker {
             .awaited,
             .inexact,
             .stale,
-            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared,
-            .omitted:
+            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared:
             nil
         }
     }

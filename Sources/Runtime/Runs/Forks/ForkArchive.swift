@@ -45,7 +45,7 @@ package struct ForkArchive: Hashable, Sendable {
     package var values: [Series] = []
     /// From `FeatureLevel.release4` on: those that the function has written to.
     package var positions: [Positions] = []
-    /// From `FeatureLevel.release4` on: the checkpoints that steps have written to, and that did not fit.
+    /// From `FeatureLevel.release4` on: the checkpoints and streams that steps have written to, and that did not fit.
     package var omitted: [ByteText] = []
     /// What was recorded before this time comes along.
     package var before: Int64

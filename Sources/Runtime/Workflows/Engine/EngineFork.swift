@@ -112,7 +112,6 @@ extension WorkflowEngine {
                 try await inherited.read(CheckpointKey(run: owner, name: name), count: latest.count, from: journal)
             }
             (found.values, found.omitted, room) = (inherited.series, inherited.omitted, inherited.room)
-            var lacking = found.omitted
             for (name, latest) in written where StreamKey.isStream(name) {
                 var series = ForkArchive.Series(name: name, end: latest.count)
                 let roomBefore = room
@@ -127,9 +126,9 @@ extension WorkflowEngine {
                     continue
                 }
                 room = roomBefore
-                lacking.append(name)
+                found.omitted.append(name)
             }
-            for name in lacking {
+            for name in found.omitted {
                 environment.logger.warning(
                     "a fork lacks what earlier steps wrote, because that is too large",
                     ["source": id.printable, "name": name.text.printable, "limit": "\(roomMax)"])

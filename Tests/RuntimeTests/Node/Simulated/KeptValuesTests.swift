@@ -241,6 +241,7 @@ import Testing
         try await withSimulation(seed: 1, nodes: 1, workflows: [workflow]) { simulation in
             _ = try await simulation.submit(workflow, id: "a", input: 0).result()
             _ = try await simulation.node(1).fork("a", from: "second", occurrence: 0, id: "fork")
+            #expect(try await simulation.node(1).describe("fork").warnings?.contains { $0.contains("'k8'") } == true)
             if mode == "lost" {
                 let error = await #expect(throws: (any Error).self) {
                     try await simulation.result(of: "fork", as: Int.self)
