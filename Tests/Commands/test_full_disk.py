@@ -61,6 +61,34 @@ class FullDisk(CommandTest):
         self.until(lambda: node.json("status"), ready=True)
         return node, process, Path(f"/proc/{child_of(process.pid)}/root{disk}")
 
+    def start_large(self, node, started):
+        """Returns the ID of a waiting run of 1 MB, or None if the disk is full."""
+        # A failed request may have taken effect, so its repetition has the same ID and input.
+        noise = random.Random(len(started)).randbytes(750_000)
+        words = ["signal", "emit:" + base64.b64encode(noise).decode()]
+        body = {"type": "sample_words", "id": f"r{len(started)}", "input": words}
+        try:
+            started.append(node.request("/v1/workflows", body)["id"])
+        except urllib.error.HTTPError as error:
+            self.assertIn("disk", error.read().decode())
+            return None
+        return started[-1]
+
+    def test_terminating_the_active_runs_does_not_use_up_the_reserve(self):
+        node, _, disk = self.small_node()
+        started = []
+        # A held run stays active.
+        node.run("fleet", "hold")
+        while len(started) < 90:
+            eventually(lambda: self.assertTrue(self.start_large(node, started)))
+        (disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (30 << 20)))
+        eventually(lambda: self.assertIsNone(self.start_large(node, started)))
+        for run_id in started:
+            node.request(f"/v1/workflows/{run_id}/terminate", {})
+        self.assertGreater(shutil.disk_usage(disk).free, 16 << 20)
+        node.run("workflow", "prune", "--finished")
+        eventually(lambda: self.assertTrue(self.start_large(node, started)))
+
     def test_a_node_restarts_after_a_killed_compaction_has_filled_it(self):
         node, process, disk = self.small_node("sh", "-c", '"$@"; exec "$@"', "twice")
         node.start("r", ["step:a"])
@@ -92,16 +120,7 @@ class FullDisk(CommandTest):
         started = []
 
         def start():
-            # A failed request may have taken effect, so its repetition has the same ID and input.
-            noise = random.Random(len(started)).randbytes(750_000)
-            words = ["signal", "emit:" + base64.b64encode(noise).decode()]
-            body = {"type": "sample_words", "id": f"r{len(started)}", "input": words}
-            try:
-                started.append(node.request("/v1/workflows", body)["id"])
-            except urllib.error.HTTPError as error:
-                self.assertIn("disk", error.read().decode())
-                return None
-            return started[-1]
+            return self.start_large(node, started)
 
         def start_one():
             run_id = start()

@@ -6,6 +6,11 @@ package import FlotillaRaft
 extension GroupScheduler {
     /// Called when the log's worker may have looked at the disk.
     func noteShortage() {
+        if let bytes = logWriter.disk?.burstBytes.withLock({ $0 }) {
+            // One of the groups is the management group.
+            let share = bytes / max(1, groups.count - 1)
+            context.burstBytes.withLock { $0 = share }
+        }
         let shortage = logWriter.shortage.withLock { $0 }
         guard shortage != nil || context.shortage != nil else { return }
         if let shortage, context.shortage == nil {
@@ -95,6 +100,15 @@ extension RaftGroup {
             "the disks of \(full.map { "\($0)" }.joined(separator: " and ")) are nearly full, and the remaining space "
                 + "is reserved for commands that free space: prune finished workflows, terminate others, or free "
                 + "disk space")
+    }
+
+    /// A shortage begins only after a write, and cannot stop the commands that are already pending.
+    func burst(with proposal: GroupInbox.Proposal) -> GroupError? {
+        guard pending.bytes > 256 << 10, pending.bytes > context.burstBytes.withLock({ $0 }),
+            proposal.operations.reduce(0, { $0 + $1.body.count }) > 1_024,
+            !proposal.operations.allSatisfy({ stateMachine.givesRoom($0) })
+        else { return nil }
+        return GroupError(.overloaded, "the pending commands could fill the disk of \(node); try again later")
     }
 
     /// Why the snapshot that this replica needs did not fit.

@@ -75,6 +75,9 @@ final class GroupContext: Sendable {
 
     func setProposalRefusal(_ refusal: GroupError?) { state.withLock { $0.proposalRefusal = refusal } }
 
+    /// A group's share of `DiskLog.burstBytes`.
+    let burstBytes = Lock(Int.max)
+
     /// Set while this node's disk is nearly full.
     var shortage: GroupError? { state.withLock { $0.shortage } }
 

@@ -18,13 +18,15 @@ struct LogWriter {
     /// What the store said last; see `LogStore.shortage`.
     let shortage = Lock<LogError?>(nil)
     let knowsRoom: Bool
+    let disk: DiskLogStore?
 
     init(store: any LogStore, worker: any Worker, loop: any Loop, writesOnLoop: Bool) {
         self.writesOnLoop = writesOnLoop
         self.store = store
         self.worker = worker
         self.loop = loop
-        knowsRoom = (store as? DiskLogStore)?.knowsRoom ?? false
+        disk = store as? DiskLogStore
+        knowsRoom = disk?.knowsRoom ?? false
     }
 
     var isIdle: Bool { !isWriting && filling.isEmpty }
@@ -73,8 +75,8 @@ struct LogWriter {
     /// Has the store look at the disk although nothing is written.
     func lookAtRoom(keeping snapshotBytes: UInt64, then completion: @escaping @Sendable () -> Void) {
         worker.submit(
-            { [store, shortage] in
-                (store as? DiskLogStore)?.lookAtRoom(keeping: snapshotBytes)
+            { [store, disk, shortage] in
+                disk?.lookAtRoom(keeping: snapshotBytes)
                 let found = store.shortage()
                 shortage.withLock { $0 = found }
             },

@@ -17,6 +17,8 @@ struct PendingProposals {
         var sendings = 0
         /// The term in which this replica, as the leader, appended it: no need to send it again in that term.
         var appendedIn: Term?
+        /// Its part of `bytes`. A new timestamp can change the size of the payload.
+        var countedBytes = 0
     }
 
     /// Of the sequence numbers from `first - begin` on; nil where there is an answer.
@@ -27,6 +29,7 @@ struct PendingProposals {
     private var first: UInt64 = 1
     private(set) var nextSequence: UInt64 = 1
     private(set) var count = 0
+    private(set) var bytes = 0
 
     var isEmpty: Bool { count == 0 }
     /// The sequence numbers that wait, ascending.
@@ -57,6 +60,9 @@ struct PendingProposals {
 
     /// - Returns: its sequence number, which is `next`'s.
     mutating func append(_ item: Item) -> UInt64 {
+        var item = item
+        item.countedBytes = item.payload.count
+        bytes += item.countedBytes
         items.append(item)
         count += 1
         defer { nextSequence += 1 }
@@ -69,6 +75,7 @@ struct PendingProposals {
     mutating func remove(_ sequence: UInt64) -> Item? {
         guard let place = place(of: sequence), let item = items[place].take() else { return nil }
         count -= 1
+        bytes -= item.countedBytes
         while begin < items.count, items[begin] == nil { (begin, first) = (begin + 1, first + 1) }
         if begin == items.count {
             items.removeAll(keepingCapacity: true)
@@ -86,7 +93,7 @@ struct PendingProposals {
         return all
     }
 
-    private mutating func clear() { (items, begin, first, count) = ([], 0, nextSequence, 0) }
+    private mutating func clear() { (items, begin, first, count, bytes) = ([], 0, nextSequence, 0, 0) }
 }
 
 /// Reads that wait for a confirmation by the leader, or for this replica to have applied what they must see.

@@ -101,7 +101,7 @@ extension RaftGroup {
         _ proposal: GroupInbox.Proposal, now: MonotonicTime, timestamp: Int64
     ) throws(GroupError) -> UInt64 {
         if let reason = stopReason ?? withdrawal ?? context.proposalRefusal ?? fetchProblem ?? stall(now: now)
-            ?? shortage(for: proposal)
+            ?? shortage(for: proposal) ?? burst(with: proposal)
         {
             throw reason
         }

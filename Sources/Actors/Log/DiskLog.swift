@@ -51,6 +51,8 @@ final class DiskLog {
     var snapshotBytes: UInt64?
     /// The disk is nearly full.
     var shortage: LogError?
+    /// How many bytes of commands the node may have pending, so that a burst does not use up the reserve.
+    var burstBytes = Int.max
 
     var logDirectory: String { "\(directory)/\(Self.segmentDirectoryName)" }
 

@@ -14,6 +14,11 @@ extension DiskLog {
     /// Updates `shortage`. Only a snapshot frees space, so the next ones must fit as well as the reserve.
     func note(_ room: DiskRoom?, keeping snapshotBytes: UInt64?) throws(LogError) {
         (unmeasuredBytes, self.snapshotBytes) = (0, snapshotBytes)
+        if let room {
+            // Each member proposes, and a command takes space in the log and in the next snapshot.
+            let spare = room.left - min(room.left, (snapshotBytes ?? 0) + room.kept)
+            burstBytes = Int(clamping: max(spare / 8, room.kept / 16))
+        }
         shortage = measuredShortage(room)
         guard shortage != nil else { return }
         do throws(LogError) {

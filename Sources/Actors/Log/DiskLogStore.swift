@@ -35,6 +35,8 @@ public final class DiskLogStore: LogStore {
     private let state = Lock(State.new)
     /// Apart from the state, which is locked while a write is under way.
     private let durableWrites = Lock(UInt64(0))
+    /// `DiskLog.burstBytes` at the last call of `shortage`.
+    let burstBytes = Lock(Int.max)
     /// Apart from the state, which a write holds through its fsync.
     private let reader = Lock<DiskLogReader?>(nil)
     /// Nil unless the files are the machine's, whose clock says nothing of others.
@@ -119,6 +121,7 @@ public final class DiskLogStore: LogStore {
         try? changing { log throws(LogError) in
             try log.lookAtRoom()
             found = log.shortage
+            self.burstBytes.withLock { $0 = log.burstBytes }
         }
         return found
     }

@@ -56,6 +56,11 @@ struct NodeStore: Sendable {
                     }
                 }
                 let recovered = try store.open()
+                if let room = configuration.dataDirectory.flatMap(environment.fileSystem.room), room.size < 512 << 20 {
+                    configuration.logger.warning(
+                        "this disk is smaller than 512 MiB, so its reserve may not be enough to recover once it is full"
+                    )
+                }
                 var random = SeededGenerator(seed: ~environment.seed)
                 let lineage = configuration.dataDirectory.map { directory in
                     LineageFile(

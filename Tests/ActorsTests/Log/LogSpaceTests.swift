@@ -154,6 +154,7 @@ import Testing
         }
         #expect(left() > capacity / 16 && left() < capacity / 8, "\(left()) bytes are left")
         #expect(store.shortage()?.message.contains("prune") == true)
+        #expect(store.burstBytes.withLock { $0 } == capacity / 128)
         // All but ten entries are dead, the last segment's among them.
         try store.write(LogBatch(.of(1, snapshot: sampleSnapshot(last - 10))))
         #expect(store.shortage() == nil && left() > capacity * 3 / 4, "\(left()) bytes are left")

@@ -87,4 +87,25 @@ import Testing
             }
         }
     }
+
+    @Test("near the reserve, a burst of large commands is refused as an overload, and a small command passes")
+    func burst() async throws {
+        try await withFleets(nodes: 1, seeds: 1) { fleet in
+            let group = try await fleet.group(NodeID(1))
+            let proposals = [600_000, 600_000, 600_000, 8].map { size in
+                GroupInbox.Proposal(
+                    operations: [Operation(type: 1, version: 1, body: Array(repeating: 0, count: size))], ownerEpoch: 0,
+                    completion: Completion())
+            }
+            try await group.perform { group in
+                group.context.burstBytes.withLock { $0 = 1 << 20 }
+                group.propose(proposals)
+                group.wake()
+            }
+            let error = await #expect(throws: GroupError.self) { try await proposals[2].completion.wait() }
+            #expect(error?.code == .overloaded)
+            for place in [0, 1, 3] { _ = try await proposals[place].completion.wait() }
+            #expect(try await group.perform { $0.pending.bytes } == 0)
+        }
+    }
 }

@@ -36,6 +36,7 @@ final class Journal: StateMachine {
     }
 
     func didApplyBatch() {}
+    func givesRoom(_ operation: Operation) -> Bool { operation.body.count <= 1_024 }
     var isReadyToApply = true
     func snapshotView() -> any SnapshotView { View(numbers: numbers, ballast: ballast) }
 

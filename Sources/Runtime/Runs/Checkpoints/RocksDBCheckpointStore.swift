@@ -239,8 +239,8 @@ extension LogError {
     package static func damagedCheckpoints(_ path: String, _ what: String) -> LogError {
         LogError(
             .damaged,
-            "\(path) is damaged: \(what). Remove this node from the fleet, empty its data directory, and add it again. "
-                + "If no other node has the data, keep the directory, and restore a backup"
+            "\(path) is damaged: \(what). Remove this node from the fleet, empty its data directory, and add it again, "
+                + "one node at a time. If no other node has the data, keep the directory, and restore a backup"
         )
     }
 }

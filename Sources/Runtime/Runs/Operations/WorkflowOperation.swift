@@ -231,10 +231,12 @@ extension WorkflowOperation {
     /// Whether it removes something, or ends a run; a run that ends with a large result takes room first.
     package static func givesRoom(_ operation: Operation) -> Bool {
         switch OperationNumber(rawValue: operation.type) {
-        case .pruneRun, .pruneFinished, .controlRun, .archiveEnded, .registerExecutor, .loseExecutor, .releaseRun,
+        case .pruneRun, .pruneFinished, .controlRun, .registerExecutor, .loseExecutor, .releaseRun,
             .assignRuns, .applyRetention, .advanceQueues:
             true
         case .finishRun: operation.body.count <= 1_024
+        // A run cannot be pruned until its parent and its children know of its end.
+        case .reportEnd, .closeChild, .settle: operation.body.count <= 4_096
         default: operation.type == TrapReport.number || operation.type == DeathReport.number
         }
     }
