@@ -224,3 +224,43 @@ async def test_a_fork_keeps_the_answer_to_an_archived_or_failed_step(fails):
     async with node_with(approving) as node:
         await (run := await node.start(approving)).result()
         assert await (await run.fork("echo")).result(timeout=10) == "yes"
+
+
+async def test_a_fork_of_a_busy_run_has_the_values_of_every_step_that_it_inherits():
+    has_failed, is_forked = asyncio.Event(), asyncio.Event()
+
+    @flotilla.step(retry=flotilla.Retry(attempts=2, max_delay=0.01))
+    async def charge():
+        if outcomes:
+            raise outcomes.pop()
+        has_failed.set()
+        await is_forked.wait()
+
+    @flotilla.step
+    async def announce(number: int):
+        await has_failed.wait()
+        await flotilla.emit(number)
+
+    async def announce_all():
+        for number in range(60):
+            await announce(number)
+
+    @flotilla.step
+    async def prepare():
+        # A long history widens the time between a fork's read of its source and its command.
+        for _ in range(1_500):
+            await flotilla.checkpoint("padding", "x" * 1_000)
+
+    @flotilla.workflow
+    async def busy():
+        await prepare()
+        await asyncio.gather(charge(), announce_all())
+
+    outcomes = [ConnectionError()]
+    async with node_with(busy) as node:
+        run = await node.start(busy)
+        await has_failed.wait()
+        forks = [await run.fork("charge") for _ in range(8)]
+        is_forked.set()
+        for fork in forks:
+            assert [event.value async for event in fork.stream()] == list(range(60))

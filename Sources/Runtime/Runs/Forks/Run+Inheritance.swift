@@ -33,6 +33,15 @@ extension Run {
         return latest
     }
 
+    /// The time at which the first step has ended after a moment, or `max`.
+    func firstStepAt(after moment: Int64) -> Int64 {
+        var first = Int64.max
+        func note(_ time: Int64) { if time > moment { first = min(first, time) } }
+        steps.visit { if !InnerKey.isInner($0) { note($1.recordedAt) } }
+        attempts.visit { if $1.nextAt == nil { note($1.failedAt) } }
+        return first
+    }
+
     /// The time of the latest outcome before a moment that may have let the function continue.
     func lastOutcomeAt(before moment: Int64) -> Int64 {
         var latest = Int64.min

@@ -23,6 +23,8 @@ package struct ForkRun: Hashable, Sendable {
     package var archive: ForkArchive?
     /// Replaces the version of the source, from `FeatureLevel.release4` on.
     package var version: UInt32?
+    /// The source's `lastPlace` when its history was read, from `FeatureLevel.release4` on. Otherwise 0.
+    package var readAt: Int64 = 0
 
     package init(origin: Origin, start: WorkflowOperation.StartRun, archive: ForkArchive? = nil) {
         self.origin = origin
@@ -40,17 +42,22 @@ extension ForkRun: ReplicatedOperation {
         writer.message(5) { start.write(to: &$0) }
         if let archive { writer.message(6) { archive.write(to: &$0) } }
         if let version { writer.varintAlways(7, UInt64(version)) }
+        writer.signed(8, readAt)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var origin = OriginFields()
         var start: WorkflowOperation.StartRun?
-        var version: UInt32?
+        var (version, readAt) = (UInt32?.none, Int64(0))
         var archive: ForkArchive?
         while let field = try reader.next() {
             if try origin.read(field, from: &reader) { continue }
             if field == 7 {
                 version = try reader.uint32()
+                continue
+            }
+            if field == 8 {
+                readAt = try reader.signed()
                 continue
             }
             guard field == 5 || field == 6 else { throw reader.unknownField(in: "forkRun") }
@@ -63,7 +70,7 @@ extension ForkRun: ReplicatedOperation {
         }
         guard let start else { throw WireError(.invalidValue, "a fork without its start") }
         self.init(origin: try origin.origin(), start: start, archive: archive)
-        self.version = version
+        (self.version, self.readAt) = (version, readAt)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -89,7 +96,9 @@ extension ForkRun: ReplicatedOperation {
         } else if start.input.isEmpty {
             throw Refused(.outdatedFork, "what '\(sourceKey.workflowID)' was started with has left memory; try again")
         }
-        let moment = try source.moment(of: origin.step, sourceKey, archive)
+        var moment = try source.moment(of: origin.step, sourceKey, archive)
+        // The archive lacks what later steps have written, so the fork runs them again.
+        if readAt != 0, moment > readAt { moment = min(moment, source.firstStepAt(after: readAt)) }
         guard source.archives == nil || archive?.covers(source, before: moment) ?? false else {
             throw Refused(.outdatedFork, "workflow '\(sourceKey.workflowID)' has gone on meanwhile; try again")
         }

@@ -59,6 +59,7 @@ extension WorkflowEngine {
         let key = RunKey(defaultNamespace, id)
         fork.start.input = source.content?.inputBytes == nil ? [] : try await withContent(source, key).input
         fork.archive = try await archive(of: source, before: fork.origin.step, id, besides: fork.start.input.count)
+        if environment.context.featureLevel.agreed >= FeatureLevel.release4 { fork.readAt = source.lastPlace }
     }
 
     /// Reads the source's steps and values that a fork has to bring along; nil where all are in the state.
