@@ -27,9 +27,10 @@ enum StorageCommands {
             report.problems += history.problems
         }
         Terminal.write(text(of: report, history))
-        guard let first = report.problems.first else { return }
-        let others = report.problems.dropFirst().map { "\n\($0.message)" }.joined()
-        throw CommandError(first.message + others)
+        guard !report.problems.isEmpty else { return }
+        var lines = report.problems.prefix(20).map(\.message)
+        if report.problems.count > lines.count { lines.append("and \(report.problems.count - lines.count) more") }
+        throw CommandError(lines.joined(separator: "\n"))
     }
 
     private static let repair = Subcommand(

@@ -221,6 +221,12 @@ extension GroupReport {
             let effect = isOnlyShort ? "is running out of disk space" : "rejects writes"
             warnings.append("\(group) \(effect) on this node: \(proposalRefusal.message)")
         }
+        if isLeftBehind, kind == .workflow {
+            warnings.append(
+                "\(group) continues without this node, so a prune does not reach it, and it keeps its old runs until it has "
+                    + "fetched the new ones: give it more space, or empty its data directory and start it with --join while "
+                    + "all other nodes are healthy")
+        }
         if isRecovering { warnings.append("\(group) is recovering from damage in its log: it has no vote here") }
         if voters.count == 2 { warnings.append("\(group) has two voters: it tolerates no failure") }
         return warnings

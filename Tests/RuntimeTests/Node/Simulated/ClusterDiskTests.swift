@@ -143,6 +143,7 @@ import Testing
             #expect(try await node.start(Self.writing, id: "last", input: 60).result() == 60)
             #expect(try await Self.isFull(simulation.node(3)))
             #expect(try await !simulation.node(3).status().ready)
+            #expect(try await simulation.node(3).status().warnings.contains { $0.contains("a prune does not reach") })
             let router = try await simulation.node(3).running().router
             #expect(throws: WorkflowError.self) { try router.checkIsolation() }
             #expect(try await simulation.node(3).result(of: "last", as: Int.self) == 60)
