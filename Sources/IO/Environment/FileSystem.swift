@@ -38,7 +38,7 @@ public struct DiskRoom: Hashable, Sendable {
     /// The space that a node reserves for commands that free space: 64 MiB, or an eighth of a small disk.
     public var kept: UInt64 { min(64 << 20, size / 8) }
 
-    /// The size of the run store's files. A compaction rewrites up to about eight, which must fit into the reserve.
+    /// The size of the run store's files. A compaction rewrites several, which should fit into the reserve.
     package var storeFileBytes: UInt64 { max(256 << 10, kept / 16) }
 
     /// Work that takes space before it frees any.

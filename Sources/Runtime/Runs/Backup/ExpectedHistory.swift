@@ -22,7 +22,7 @@ package struct ExpectedHistory: Sendable {
     private static let chunkBytes = 256 << 10
 
     private var missing: [CheckpointKey: Rest] = [:]
-    /// By the hash of the `CheckpointRun`.
+    /// The places of the packed runs, by the hash of their `CheckpointRun`.
     private var packed: [Int: Place] = [:]
     private var chunks: [[UInt8]] = []
 
