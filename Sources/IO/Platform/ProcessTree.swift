@@ -32,6 +32,26 @@ struct ProcessTree {
         }
     }
 
+    /// Whether a process reads a pipe that has no writers left, as the filter of `exec > >(sort)` does after the exit.
+    /// - Parameter input: the inode of the program's own input, which any background process may have inherited.
+    func hasFilter(besides input: ino_t) -> Bool {
+        processes.dropFirst().contains { pid in
+            let path = "/proc/\(pid)/fd/0"
+            var info = stat()
+            guard stat(path, &info) == 0, info.st_mode & S_IFMT == S_IFIFO, info.st_ino != input else { return false }
+            // A shell has a job that it starts with `&` ignore SIGQUIT. Such a job may be a daemon with a here-document.
+            let ignored = text(pid, "status").split(whereSeparator: \.isWhitespace).drop { $0 != "SigIgn:" }.dropFirst()
+                .first
+            guard let mask = ignored.flatMap({ UInt64($0, radix: 16) }), mask >> (SIGQUIT - 1) & 1 == 0 else {
+                return false
+            }
+            var end = pollfd(fd: open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC), events: 0, revents: 0)
+            guard end.fd >= 0 else { return false }
+            defer { close(end.fd) }
+            return poll(&end, 1, 0) > 0
+        }
+    }
+
     private func residentBytes(_ pid: pid_t) -> Int {
         (text(pid, "statm").split(separator: " ").dropFirst().first.flatMap { Int($0) } ?? 0) * Int(getpagesize())
     }

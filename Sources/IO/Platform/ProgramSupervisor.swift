@@ -23,7 +23,11 @@ final class ProgramSupervisor: Sendable {
         var deadline = Int64.max
         var mustStop = false
         var skipsGrace = false
+        /// What a filter of the output has added to `Policy.linger`.
+        var filterTime = Duration.zero
     }
+
+    private static let filterTimeMax: Duration = .seconds(300)
 
     private let policy: Policy
     private let state = Lock(State())
@@ -51,6 +55,8 @@ final class ProgramSupervisor: Sendable {
     ) throws -> ChildProgram.End {
         var pipes = ProgramPipes(input: input)
         try pipes.open()
+        var inputPipe = stat()
+        fstat(pipes.childEnds[0], &inputPipe)
         let control = try start(words, environment, on: pipes.childEnds)
         defer {
             update { $0.control = nil }
@@ -66,6 +72,7 @@ final class ProgramSupervisor: Sendable {
 
         var (end, outputBytes, bytesAtExit) = (ChildProgram.End(), 0, 0)
         var (isStopping, hasExited) = (false, false)
+        var (exitedAt, hasFilter) = (ContinuousClock.now, false)
         func take(_ stream: Terminal.Stream, _ bytes: ArraySlice<UInt8>) {
             if stream == .output { outputBytes += bytes.count }
             guard stream == .output, outputBytes > policy.limits.output else { return output(stream, bytes) }
@@ -80,7 +87,7 @@ final class ProgramSupervisor: Sendable {
                 guard flotilla_guardian_report(control, &report) != 0 else { break }
                 if report.event == .exited {
                     pipes.drain(take)
-                    (hasExited, bytesAtExit) = (true, outputBytes)
+                    (hasExited, bytesAtExit, exitedAt, orderAt) = (true, outputBytes, .now, .now)
                     let signal = report.value & 0x7F
                     (end.status, end.signal) = signal == 0 ? (report.value >> 8 & 0xFF, nil) : (nil, signal)
                 } else {
@@ -88,24 +95,33 @@ final class ProgramSupervisor: Sendable {
                     // At a deadline, the guardian's signal may have closed the output before this report is read.
                     let isCut = pipes.isOutputOpen || report.value != 0
                     if isCut, policy.linger > .zero, end.status == 0 { end.bytesAtExit = bytesAtExit }
-                    if report.value != 0, !hasExited { end.limit = end.limit ?? .time }
+                    let isLate = state.withLock { $0.deadline } <= SystemClock.continuous.nanoseconds
+                    if report.value != 0, !hasExited || hasFilter && isLate { end.limit = end.limit ?? .time }
                 }
             }
             if hasExited, !isStopping, !pipes.isOutputOpen {
-                isStopping = true
+                (isStopping, hasFilter) = (true, false)
                 update { $0.mustStop = true }
             }
             let now = ContinuousClock.now
             if orderAt <= now {
-                update { _ in }
+                if hasExited, !isStopping, policy.linger > .zero, end.status == 0 {
+                    let hadFilter = hasFilter
+                    hasFilter = ProcessTree(guardian: first.guardian).hasFilter(besides: inputPipe.st_ino)
+                    if hadFilter {
+                        pipes.drain(take)
+                        bytesAtExit = outputBytes
+                    }
+                }
+                update { if hasFilter { $0.filterTime = min(exitedAt.duration(to: now), Self.filterTimeMax) } }
                 // Well before the lease that the guardian knows of expires.
-                let pause = isStopping ? .zero : policy.lease.map { $0.remaining() / 4 } ?? .seconds(1)
+                let pause = isStopping || hasFilter ? .zero : policy.lease.map { $0.remaining() / 4 } ?? .seconds(1)
                 orderAt = now + min(max(pause, .milliseconds(20)), .seconds(1))
             }
             if measureAt <= now {
                 if let limit = exceededLimit(below: first.guardian) {
                     // Leftover processes do not change the outcome of a program that has exited.
-                    if !hasExited { end.limit = end.limit ?? limit }
+                    if !hasExited || hasFilter { end.limit = end.limit ?? limit }
                     stop(for: limit)
                 }
                 // Measuring a large tree may take a twentieth of the time at most.
@@ -183,7 +199,8 @@ final class ProgramSupervisor: Sendable {
     private func orders(_ state: State) -> flotilla_orders {
         let grace = state.skipsGrace ? 0 : policy.grace().bounded
         var orders = flotilla_orders(
-            stop_at: state.deadline, kill_at: .max, grace: grace, orphan_grace: grace, linger: policy.linger.bounded)
+            stop_at: state.deadline, kill_at: .max, grace: grace, orphan_grace: grace,
+            linger: (policy.linger + state.filterTime).bounded)
         if let lease = policy.lease {
             // The clock is read first, so that a suspension between the two reads cannot extend the lease.
             let now = SystemClock.continuous.nanoseconds

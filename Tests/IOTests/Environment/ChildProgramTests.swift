@@ -96,6 +96,18 @@ import Testing
         }
     }
 
+    @Test("a filter of the output may outlast other background processes, and fails the program at a limit")
+    func slowFilter() async throws {
+        func words(_ seconds: Int) -> [String] { ["bash", "-c", "echo 1; exec > >(sleep \(seconds); cat); echo 2"] }
+        let whole = try await ChildProgram.run(words(4), input: [], linger: .seconds(3))
+        #expect(whole.output == Array("1\n2\n".utf8) && !whole.mayLackOutput)
+        var limits = ChildProgram.Limits()
+        limits.time = .seconds(2)
+        #expect(try await ChildProgram.run(words(1_000), input: [], limits: limits, linger: .seconds(3)).limit == .time)
+        let daemon = ["sh", "-c", "echo 1 | sleep 1000 &"]
+        #expect(try await ChildProgram.run(daemon, input: [], limits: limits, linger: .seconds(3)).limit == nil)
+    }
+
     @Test("a child that keeps writing does not keep the program running")
     func talkingChild() async throws {
         let end = try await shell("yes >&2 & echo 1")

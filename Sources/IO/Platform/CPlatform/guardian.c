@@ -141,18 +141,19 @@ _Noreturn void flotilla_guardian_run(const int *descriptors) {
     flotilla_orders orders;
     pid_t program = start(descriptors, &orders);
     bool has_exited = false;
-    int64_t stopped_at = 0, killed_at = 0, lingers_until = INT64_MAX;
+    int64_t stopped_at = 0, killed_at = 0, succeeded_at = 0;
     while (true) {
         int status;
         pid_t child;
         while ((child = waitpid(-1, &status, WNOHANG | __WALL)) > 0) {
             if (child != program || has_exited) continue;
             has_exited = true;
-            lingers_until = status == 0 ? now() + orders.linger : 0;
+            if (status == 0) succeeded_at = now();
             flotilla_guardian_send(control, flotilla_event_exited, status);
         }
         if (child < 0) _exit(0);
 
+        int64_t lingers_until = !has_exited ? INT64_MAX : succeeded_at ? succeeded_at + orders.linger : 0;
         int64_t time = now(), stop_at = MIN(orders.stop_at, lingers_until);
         if (!stopped_at && time >= stop_at) {
             stopped_at = time;
