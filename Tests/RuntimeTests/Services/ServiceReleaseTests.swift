@@ -1,3 +1,4 @@
+import FlotillaActors
 import FlotillaRaft
 import FlotillaSimulation
 import Testing
@@ -77,6 +78,7 @@ struct ServiceReleaseTests {
             }
             #expect(world.versions("a") == Array(repeating: version, count: 5))
             #expect(world.planner?.troubles["a"]?.contains("apart") == true)
+            #expect(world.state.services.releases["a"]?.isDone == true)
         }
     }
 
@@ -233,5 +235,55 @@ struct ServiceReleaseTests {
         try world.want(spec(2, 1))
         _ = try follow(&world, least: 0, most: 1)
         #expect(world.versions("a") == [2])
+    }
+
+    @Test("a canary stays one instance when several are missing")
+    func canaryWithMore() throws {
+        var world = try World(nodes: 3)
+        try world.want(spec(1, 2))
+        try world.pass(steps: 3)
+        try world.want(spec(2, 5, .canary))
+        try world.pass(steps: 2)
+        #expect(world.versions("a").sorted() == [1, 1, 1, 1, 2])
+    }
+
+    @Test("a paused blue-green rollout keeps the old instances")
+    func pausedBlueGreen() throws {
+        var world = try World(nodes: 3)
+        for version in [UInt32(1), 2] {
+            try world.want(spec(version, 2, .blueGreen))
+            try world.pass(steps: 2)
+        }
+        for (step, versions) in [(.pause, [1, 1, 2, 2]), (.resume, [2, 2])] as [(ServiceChange.ReleaseStep, [UInt32])] {
+            try world.apply([.changeServices(.steer(service: "a", step, reason: ""))])
+            try world.pass(steps: 20)
+            #expect(world.versions("a") == versions)
+        }
+    }
+
+    @Test("a replacement that fails is tried on another node")
+    func failingReplacement() throws {
+        var world = try World(nodes: 3)
+        try world.want(spec(1, 2))
+        try world.pass(steps: 3)
+        let used = world.ready("a").map(\.node)
+        world.brokenNodes = Set(world.state.nodes.keys).subtracting(used)
+        try world.drain(used[0])
+        try world.pass(steps: 20)
+        #expect(world.ready("a").map(\.node) == [used[1], used[1]])
+    }
+
+    @Test("an atomic blueprint does not roll back to a version whose rollout was unfinished")
+    func atomicHotfix() throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        world.broken = [WorkflowType("a", version: 3)]
+        for version in [UInt32(1), 2, 3] {
+            let known = world.state.services.blueprint(named: "default")?.revision ?? 0
+            var blueprint = Blueprint(name: "default", revision: known, services: [spec(version, 4, .canary)])
+            blueprint.isAtomic = true
+            try world.apply([.changeServices(.apply(blueprint))])
+            try world.pass(steps: version == 3 ? 30 : 2)
+        }
+        #expect(world.versions("a") == [1, 1, 1, 1])
     }
 }

@@ -18,6 +18,8 @@ struct ServiceWorld {
     var now: Int64 = 1_000_000_000
     /// Versions that fail wherever they start.
     var broken: Set<WorkflowType> = []
+    /// Nodes on which every start fails.
+    var brokenNodes: Set<NodeID> = []
     /// What instances say of themselves.
     var outcomes: [UInt64: ServiceOutcome] = [:]
     var allocation = ServiceSettings.Allocation.roundRobin
@@ -40,7 +42,7 @@ struct ServiceWorld {
 
     mutating func add(_ id: UInt64, labels: [NodeLabel] = []) throws {
         var node = ManagementBench.node(id, labels: labels)
-        node.featureLevel = FeatureLevel.release3
+        node.featureLevel = FeatureLevel.release4
         try apply([.registerNode(node)])
         if state.featureLevel >= FeatureLevel.release2 { try offer(node.node) }
     }
@@ -105,7 +107,7 @@ struct ServiceWorld {
             switch instance.phase {
             case .starting:
                 let spec = try #require(state.services.spec(of: instance), "seed \(seed)")
-                let isBroken = spec.type.map(broken.contains) ?? false
+                let isBroken = spec.type.map(broken.contains) == true || brokenNodes.contains(instance.node)
                 try apply([
                     .changeServices(
                         .report(

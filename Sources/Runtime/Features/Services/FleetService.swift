@@ -141,6 +141,8 @@ package final class ServiceStart: Sendable {
     let outcomes: ServiceOutcomes
     let lease: ProgramLease?
     private let didBecomeReady: @Sendable (_ address: String?) -> Void
+    /// Reports a failure before the body has ended.
+    let didFail: @Sendable (_ reason: String) -> Void
     private let grace: Lock<(wanted: Duration, limit: Duration?)>
 
     /// - Parameters:
@@ -150,13 +152,15 @@ package final class ServiceStart: Sendable {
     package init(
         grace: Duration, lease: ProgramLease? = nil, outcomes: ServiceOutcomes,
         endpoints: @escaping @Sendable (String) -> [ServiceEndpoint],
-        didBecomeReady: @escaping @Sendable (_ address: String?) -> Void
+        didBecomeReady: @escaping @Sendable (_ address: String?) -> Void,
+        didFail: @escaping @Sendable (_ reason: String) -> Void
     ) {
         self.grace = Lock((grace, nil))
         self.lease = lease
         self.outcomes = outcomes
         self.endpoints = endpoints
         self.didBecomeReady = didBecomeReady
+        self.didFail = didFail
     }
 
     func becomeReady(at address: String?) { didBecomeReady(address) }

@@ -154,11 +154,15 @@ final class InstanceRun: Sendable {
         let deadline = loop.now.advanced(by: spec.timeouts.start)
         let (isReady, giveUp) = loop.promise(fulfilledAt: deadline, with: false)
         let readySince = Lock<MonotonicTime?>(nil)
+        let failedAt = Lock<MonotonicTime?>(nil)
         let context = context { [self] address in
             readySince.withLock { $0 = $0 ?? loop.now }
             isReady.fulfill(true)
             state.withLock { $0.isFound = address != nil }
             report(.ready, at: address, starts: starts)
+        } didFail: { [self] reason in
+            failedAt.withLock { $0 = loop.now }
+            report(.starting, starts: starts, reason)
         }
         defer {
             giveUp()
@@ -194,7 +198,8 @@ final class InstanceRun: Sendable {
             }
             return nil
         }
-        let lasted = readySince.withLock { $0 }.map { $0.duration(to: loop.now) } ?? .zero
+        let end = failedAt.withLock { $0 } ?? loop.now
+        let lasted = readySince.withLock { $0 }.map { $0.duration(to: end) } ?? .zero
         return (trouble, lasted >= Self.provenAfter)
     }
 
@@ -211,13 +216,15 @@ final class InstanceRun: Sendable {
         }
     }
 
-    private func context(_ didBecomeReady: @escaping @Sendable (String?) -> Void) -> FleetServiceContext {
+    private func context(
+        _ didBecomeReady: @escaping @Sendable (String?) -> Void, didFail: @escaping @Sendable (String) -> Void
+    ) -> FleetServiceContext {
         let (node, title, instance) = (node, title, instance)
         let start = ServiceStart(
             grace: spec.timeouts.stop, lease: instance.lease.map { node.leases.programLease(instance.number, $0) },
             outcomes: outcomes,
             endpoints: { [directory = node.directory] in directory.read { $0.services }.addresses(of: $0) },
-            didBecomeReady: didBecomeReady)
+            didBecomeReady: didBecomeReady, didFail: didFail)
         state.withLock { state in
             start.setGrace(state.spec.timeouts.stop)
             if let limit = state.graceLimit { start.limitGrace(to: limit) }

@@ -74,8 +74,10 @@ package struct ProgramBody: Sendable {
             try await service.clock.sleep(for: timing.interval)
             failures = try await isHealthy(service, port) ? 0 : failures + 1
             if failures == timing.failures {
-                throw ServiceFailure(
-                    "it failed \(failures == 1 ? "its health check" : "\(failures) consecutive health checks")")
+                let reason = "it failed \(failures == 1 ? "its health check" : "\(failures) consecutive health checks")"
+                // A hung program takes its whole stop timeout, and must not count as ready meanwhile.
+                service.start.didFail(reason)
+                throw ServiceFailure(reason)
             }
         }
     }

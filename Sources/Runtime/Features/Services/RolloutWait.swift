@@ -90,6 +90,9 @@ struct RolloutWait {
         var pending: [String] = []
         for service in ours {
             guard let state = service["state"]?.text else { return .failed("--wait needs a newer node") }
+            if state == "held" {
+                return .failed("the change is stored, and takes effect after 'flotilla fleet resume'")
+            }
             let failed = service["instances"]?.elements.first { $0["phase"] == "failed" && $0["current"] == true }
             // Otherwise the rollback is about to follow.
             if let failed, state == "degraded" || state == "rollingBack" {

@@ -139,6 +139,15 @@ extension RunningServices: ServiceOperations {
         guard core.featureLevel.agreed >= FeatureLevel.release2 else {
             throw NodeError(.refused, "there is no service \(name)")
         }
+        if action.step == .undo {
+            try await core.hosted.group(ManagementState.group).barrier()
+            // A repeated command would return to the version that is being rolled back.
+            let release = router.directory.read { $0.services.releases[name] }
+            if release?.cause == .rollback, release?.isDone == false {
+                throw NodeError(
+                    .refused, "\(name) is already being rolled back; apply a blueprint to choose another version")
+            }
+        }
         try await propose(.steer(service: name, action.step, reason: reason))
         // The next status from this node shows the change.
         try await core.hosted.group(ManagementState.group).barrier()

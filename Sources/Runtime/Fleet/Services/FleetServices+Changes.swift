@@ -93,6 +93,16 @@ extension FleetServices {
         }
         var blueprint = blueprint
         blueprint.former = blueprint.isAtomic ? known?.services : nil
+        if level >= FeatureLevel.release4, blueprint.isAtomic, var proven = known {
+            // A version whose rollout is unfinished is no fallback.
+            proven.services = proven.services.map { spec in
+                guard !blueprint.services.contains(spec), let release = releases[spec.name], !release.isDone,
+                    release.cause == .change
+                else { return spec }
+                return release.former.flatMap { release.specs[$0] } ?? spec
+            }
+            if proven.problems.isEmpty { blueprint.former = proven.services }
+        }
         carryOut(blueprint, isRollback: false, time: time, level: level)
         return true
     }

@@ -15,6 +15,17 @@ extension ServicePlanner {
         reliefs.removeAll { endIfUseless($0, staying, release) }
         relieve(staying, by: reliefs, release)
         var failed = instances.filter { $0.phase == .failed }
+        // A failed replacement is remembered for a while, so that the next one backs off and tries another node.
+        failed.removeAll { tried in
+            let end = start(of: tried) + Duration.seconds(300).clampedNanoseconds
+            guard observation.now < end, let old = staying.first(where: { $0.number == tried.relieved }),
+                misplacement(old, release) != nil || old.revision != release.revision
+                    || spec.placement.reconciling == .aggressive
+            else { return false }
+            look(at: end)
+            troubles[spec.name] = "it failed on \(tried.node): \(tried.trouble)"
+            return true
+        }
         while staying.count + failed.count > spec.instances, let last = failed.popLast() {
             emit(.forget(instance: last.number))
         }
@@ -23,11 +34,17 @@ extension ServicePlanner {
         let relieved = Set(reliefs.compactMap(\.relieved))
         guard !move(staying.filter { !relieved.contains($0.number) }, release) else { return }
         if staying.allSatisfy({ $0.revision == release.revision }) {
+            // The others have no place, which must not keep the version on trial forever.
+            if !staying.isEmpty, staying.count < spec.instances, staying.count == instances.count {
+                finish(release, staying)
+            }
             guard reliefs.isEmpty, staying.count == spec.instances else { return }
             finish(release, staying)
             if spec.placement.reconciling == .aggressive, release.isDone { even(release, staying) }
         } else if !release.isPaused {
             step(release, staying, reliefs)
+        } else if let reason = staying.compactMap({ misplacement($0, release) }).first, !reliefs.isEmpty {
+            troubles[spec.name] = "\(reason), and its rollout is paused"
         }
     }
 
@@ -50,7 +67,8 @@ extension ServicePlanner {
     ) {
         let revisions = Dictionary(uniqueKeysWithValues: staying.map { ($0.number, $0.revision) })
         let ready = reliefs.filter { relief in
-            relief.phase == .ready && revisions[relief.relieved ?? 0] == relief.revision || isProven(relief, release)
+            if relief.phase == .ready, revisions[relief.relieved ?? 0] == relief.revision { return true }
+            return !(release.isPaused && relief.revision == release.revision) && isProven(relief, release)
         }
         if release.wanted.release.strategy == .blueGreen, !release.isDone {
             // All of them at once, where it is about another version.
@@ -86,13 +104,16 @@ extension ServicePlanner {
             troubles[spec.name] = reason
             return false
         }
-        let revision = revisionToPlace(release, among: staying)
+        var revision = revisionToPlace(release, among: staying)
         let count = changes.count
-        for instance in failed where isDue(instance) {
-            guard place(release, revision: revision, replacing: instance) else { break }
-        }
-        for _ in 0..<(spec.instances - staying.count - failed.count) {
-            guard place(release, revision: revision) else { break }
+        let missing = [ServiceInstance?](repeating: nil, count: spec.instances - staying.count - failed.count)
+        let due: [ServiceInstance?] = failed.filter { isDue($0) }
+        for replaced in due + missing {
+            guard place(release, revision: revision, replacing: replaced) else { break }
+            // The first one may be the canary.
+            if changes.count == count + 1, let first = draft[draft.lastInstance] {
+                revision = revisionToPlace(release, among: staying + [first])
+            }
         }
         return changes.count > count
     }

@@ -99,6 +99,14 @@ package struct ServicePlanner {
         let spec = release.spec(running: revision)
         var failures = replaced?.failures ?? []
         if let replaced, replaced.phase != .ready { failures.append(replaced.node) }
+        if let replaced, replaced.isLiving {
+            let tries = draft.instances(of: spec.name).filter { $0.phase == .failed && $0.relieved == replaced.number }
+            if var last = tries.last {
+                last.failures = tries.dropLast().map(\.node)
+                guard isDue(last) else { return false }
+            }
+            failures += tries.map(\.node)
+        }
         guard let (node, reason) = board.place(for: spec, failures: failures, on: target) else {
             troubles[spec.name] = board.whyNone(spec)
             return false
