@@ -25,7 +25,13 @@ enum PayloadOptions {
                 throw options.fail("--payload-keys: \(error)")
             }
             do throws(PayloadError) {
-                codecs.append(try codec(keys: String(decoding: bytes, as: UTF8.self)))
+                // Older nodes read a byte-order mark as a part of the first ID, and need that ID in the payloads.
+                if let codec = try? codec(keys: String(decoding: bytes, as: UTF8.self)) {
+                    codecs.append(codec)
+                } else {
+                    let text = (try? InputFile.readText(path)) ?? []
+                    codecs.append(try codec(keys: String(decoding: text.isEmpty ? bytes : text, as: UTF8.self)))
+                }
             } catch {
                 throw options.fail("--payload-keys \(path): \(error.message)")
             }

@@ -30,7 +30,7 @@ package final class OutsideIssuer: Sendable {
 
     /// - Throws: what is wrong with the file.
     package static func readKeys(_ path: String) throws -> TokenIssuerKeys {
-        try TokenIssuerKeys(jwks: try InputFile.read(path))
+        try TokenIssuerKeys(jwks: try InputFile.readText(path))
     }
 
     /// - Throws: 401 for a token that is not good; 403 for one without a role.

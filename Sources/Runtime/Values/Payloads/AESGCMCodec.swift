@@ -93,7 +93,9 @@ public struct AESGCMCodec: PayloadCodec {
             throw damaged
         }
         let id = String(decoding: bytes[1..<1 + length], as: UTF8.self)
-        guard let candidates = keys[id] else {
+        // The first ID of a key file includes its byte-order mark, which moves or disappears when the file is edited.
+        func other() -> String { id.hasPrefix("\u{FEFF}") ? String(id.dropFirst()) : "\u{FEFF}" + id }
+        guard let candidates = keys[id] ?? keys[other()] else {
             throw PayloadError(
                 .unknownKey,
                 "a payload was encrypted with key '\(id)', which this node does not have; add it to the "
