@@ -157,6 +157,10 @@ extension WorkflowRouter: JobOperations {
     package func changeJob(_ id: String, _ action: JobAction, reason: String) async throws -> JobDescription {
         let run = try await run(ofJob: id, isBrief: true)
         let runID = run.info.workflowID
+        if run.isRecurringJob, run.info.status == .paused, action != .cancel {
+            guard action == .resume else { throw Self.pausedRun(of: id) }
+            try await controlRun(runID, .resume)
+        }
         do {
             switch (action, run.isRecurringJob) {
             case (.retry, true):
@@ -177,6 +181,11 @@ extension WorkflowRouter: JobOperations {
             throw Self.notAllowed("\(action)", try await job(id))
         }
         return try await job(id)
+    }
+
+    /// A paused run answers no command.
+    static func pausedRun(of id: String) -> WorkflowError {
+        WorkflowError(.wrongState, "the run of job '\(id)' is paused; resume the job first")
     }
 
     static func notAllowed(_ action: String, _ job: JobDescription) -> WorkflowError {

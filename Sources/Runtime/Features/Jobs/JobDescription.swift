@@ -198,7 +198,9 @@ extension JobDescription {
     package init(_ known: ScheduleDescription, order: JobOrder, run: WorkflowInfo) {
         let id = JobID.job(known.name) ?? known.name
         self.init(
-            id: id, status: run.status.isFinished ? .cancelled : known.isPaused ? .paused : .open, url: order.url,
+            id: id,
+            status: run.status.isFinished ? .cancelled : known.isPaused || run.status == .paused ? .paused : .open,
+            url: order.url,
             due: run.status.isFinished ? nil : known.next.first, createdAt: run.startedAt, finishedAt: run.finishedAt)
         // Later executions keep the run ID, which has the time of the creation.
         if run.execution > 1 { createdAt = Int64(run.runID.high >> 16) * 1_000_000 }

@@ -66,7 +66,7 @@ extension WorkflowRouter {
         let (old, id) = (try run.jobOrder, InternalID.givenName(of: run.info.workflowID))
         // A repeated update must not interrupt a request.
         let isOpen = !run.info.status.isFinished
-        if mode == .keep, isOpen, order.isSame(as: old, id: JobID.owner(id), codec: engines.codec) { return }
+        if mode != .reopen, isOpen, order.isSame(as: old, id: JobID.owner(id), codec: engines.codec) { return }
         var attributes = run.info.attributes
         attributes[JobAttribute.destination] = try JobAttribute.destination(of: order.url)
         if let at = order.at { attributes[JobAttribute.due] = WallTime(nanoseconds: at).rfc3339 }
@@ -81,6 +81,7 @@ extension WorkflowRouter {
                 .invalidInput, "job '\(id)' is recurring, so it has no due time; use from or trigger it")
         }
         guard !run.info.status.isFinished else { throw Self.notAllowed("update", try await recurringJob(run)) }
+        guard run.info.status != .paused else { throw Self.pausedRun(of: id) }
         let (known, now) = (try await schedule(of: run), core.loop.wallNow)
         let (old, oldOrder) = (known.schedule, try known.schedule.jobOrder)
         let order = try update.applied(to: oldOrder, id: id, codec: engines.codec, at: now)
@@ -104,6 +105,9 @@ extension WorkflowRouter {
             try await revising(InternalID.givenName(of: occurrence.workflowID)) { found in
                 // Read again, so that the last of two concurrent updates wins here too.
                 let current = try await self.schedule(of: run).schedule.jobOrder
+                // A deleted job with this ID may have left occurrences with other content.
+                let own = try found.jobOrder
+                guard own.body == current.body, own.method == current.method else { return }
                 try await store(current, in: found, .keep)
             }
         }

@@ -21,7 +21,10 @@ extension WorkflowRouter {
         try await checkWorkflow(of: schedule)
         var state = ScheduleState(name: name, schedule: schedule, anchor: now, last: now)
         state.isPaused = isPaused
-        if core.featureLevel.agreed >= FeatureLevel.release4 { state.isUpgraded = true }
+        // A deleted schedule of this name may have left a run open.
+        if core.featureLevel.agreed >= FeatureLevel.release4 {
+            (state.isUpgraded, state.hasUntrackedRuns) = (true, await hasOpenRun(name) ? true : nil)
+        }
         let id = ScheduleWorkflow.id(of: name)
         if try await beginSchedule(state, id: id) { return state.description }
         // One that was deleted may not have been removed at once.
@@ -49,6 +52,12 @@ extension WorkflowRouter {
         } catch let error as WorkflowError where error.code == .conflict {
             return false
         }
+    }
+
+    private func hasOpenRun(_ name: String) async -> Bool {
+        var filter = WorkflowFilter(statuses: [.running, .parked, .paused])
+        filter.idPrefix = name + "@"
+        return await (try? list(filter, after: nil, limit: 1))?.runs.isEmpty == false
     }
 
     private func hasEnded(_ id: String) async throws -> Bool {

@@ -45,11 +45,13 @@ extension ScheduleKeeper {
         try await noteBlocked(at: time, "skipped")
     }
 
-    private mutating func noteBlocked(at time: Int64, _ verb: String) async throws {
+    static let blockedTimeMax = 3_600 * Schedule.second
+
+    mutating func noteBlocked(at time: Int64, _ verb: String) async throws {
         guard isUpgraded, let running = state.running else { return }
         let first = running.firstBlocked ?? time
         state.running?.firstBlocked = first
-        guard time &- first >= 3_600 * Schedule.second else { return }
+        guard time &- first >= Self.blockedTimeMax else { return }
         try await report("firings have been \(verb) for an hour or more, because '\(running.workflowID)' is still open")
     }
 
@@ -191,7 +193,7 @@ extension ScheduleKeeper {
             // Only from `FeatureLevel.release4` on. Waiting in the outbox would keep commands unanswered.
             try await postpone(firing)
             (state.isUpgraded, state.problem) = (true, error.description)
-            try await report("a firing waits for the limit of --max-running or --max-running-of")
+            try await report("a firing waits for the limit of --max-running, --max-running-of or --max-jobs")
         } catch let error as WorkflowError where error.code != .cancelled {
             // Started before, by a backfill, or not to be started: the next firing may be.
             state.skipped += 1

@@ -111,7 +111,8 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         if schedule.lacksTimeZone {
             return Plan(next: nil, due: now + MissingTimeZones.retrySeconds * Schedule.second, last: last, missed: 0)
         }
-        let patience = Int64(schedule.catchUpSeconds + schedule.jitterSeconds) * Schedule.second
+        let patience =
+            Int64(max(schedule.catchUpSeconds + schedule.jitterSeconds, Self.delayToleratedSeconds)) * Schedule.second
         var (time, missed) = (last, 0)
         func advance(to end: Int64) throws -> Int64? {
             missed += try schedule.count(after: time, through: max(time, end), anchor: anchor)

@@ -121,8 +121,17 @@ package struct ScheduleKeeper {
         }
         let box = Mailbox(.update, ScheduleWorkflow.control.name)
         let retryAt = state.retryAt.flatMap { state.holdsQueue != true && $0 < due ?? .max ? $0 : nil }
-        switch try await context.execution.nextEvent(box, child: state.running?.child, until: retryAt ?? due) {
+        // The next firing may be a week away.
+        let mayReport = timesBlocking && state.reported == nil && state.schedule.overlap != .allow
+        let reportAt = (state.running?.firstBlocked).map { $0 + Self.blockedTimeMax }.flatMap {
+            mayReport && $0 < retryAt ?? due ?? .max ? $0 : nil
+        }
+        switch try await context.execution.nextEvent(
+            box, child: state.running?.child, until: reportAt ?? retryAt ?? due)
+        {
         case .message: try await handleCommand()
+        case .time where reportAt != nil:
+            try await noteBlocked(at: reportAt ?? 0, state.queue.isEmpty ? "skipped" : "queued")
         case .time where retryAt != nil: try await startQueued()
         case .time:
             guard let next, let due else { return }

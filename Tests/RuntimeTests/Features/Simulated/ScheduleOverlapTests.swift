@@ -50,6 +50,18 @@ struct ScheduleOverlapTests {
         }
     }
 
+    @Test("a schedule waits for the open run of a deleted one with its name")
+    func recreated() async throws {
+        try await Samples.run { simulation, node in
+            for isFirst in [true, false] {
+                try await node.createSchedule("s", schedule("held", every: 2, .skip))
+                await simulation.advance(by: .seconds(7))
+                if isFirst { try await node.deleteSchedule("s") }
+            }
+            #expect(try await node.count(WorkflowFilter(type: "held")).total == 1)
+        }
+    }
+
     @Test("a run that has made firings wait for an hour is a problem", arguments: [ScheduleOverlap.queue, .cancel])
     func stuck(overlap: ScheduleOverlap) async throws {
         try await Samples.run { simulation, node in

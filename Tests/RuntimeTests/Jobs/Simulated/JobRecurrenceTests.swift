@@ -50,6 +50,20 @@ struct JobRecurrenceTests {
         }
     }
 
+    @Test("a job whose own run is paused shows that, refuses commands, and can be resumed")
+    func pausedRun() async throws {
+        try await withReceivers { simulation, _ in
+            let node = try simulation.node(1)
+            var job = Job(Self.url)
+            job.time = .every(seconds: 10)
+            try await node.jobs.create(job, id: "r")
+            try await node.control(JobID.workflow("r"), .pause)
+            try #require(try await node.jobs.describe("r").status == .paused)
+            await #expect(throws: WorkflowError.self) { try await node.jobs.pause("r") }
+            #expect(try await node.jobs.resume("r").status == .open)
+        }
+    }
+
     @Test("it stands among the recurring jobs and not among schedules, and is paused, resumed, cancelled and deleted")
     func control() async throws {
         try await withReceivers { simulation, receivers in
