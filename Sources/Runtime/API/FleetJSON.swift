@@ -32,7 +32,8 @@ package enum FleetJSON {
         .object([
             "code": .string(problem.code.rawValue), "severity": .string(problem.severity.rawValue),
             "subject": .string(problem.subject), "message": .string(problem.message),
-            "remedy": .string(problem.code.remedy), "runbook": .string(problem.code.runbook),
+            "remedy": .string((problem.cause ?? problem.code).remedy),
+            "runbook": .string((problem.cause ?? problem.code).runbook),
         ])
     }
 

@@ -27,7 +27,8 @@ enum ClientTables {
         let fleet = status["fleet"] ?? .null
         for row in FleetTables.summary(fleet) { facts.add(row) }
         let clusters = fleet["clusters"]?.elements ?? []
-        return facts.text + "\n" + problems(status) + "\n" + FleetTables.nodes(fleet["nodes"]?.elements ?? []) + "\n"
+        let nodes = FleetTables.nodes(fleet["nodes"]?.elements ?? [], machines: fleet["machines"]?.elements ?? [])
+        return facts.text + "\n" + problems(status) + "\n" + nodes + "\n"
             + FleetTables.clusters(clusters, withProblems: fleet["problems"] == nil) + "\nThis node's groups:\n"
             + groups(status["groups"]?.elements ?? [])
     }

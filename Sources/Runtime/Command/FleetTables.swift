@@ -4,12 +4,13 @@ import FlotillaValues
 
 /// Nodes, clusters and the policy as tables, for people: a line each, however many there are, and what is stuck below.
 enum FleetTables {
-    static func nodes(_ nodes: [JSONValue]) -> String {
+    static func nodes(_ nodes: [JSONValue], machines: [JSONValue] = []) -> String {
         var table = TextTable(
             ["NODE", "ROLE", "STATE", "CLUSTERS", "RUNS", "PEERS", "HTTP", "LABELS"], rightAligned: [0, 3, 4])
         for node in nodes {
             table.add([
-                cell(node, "id"), cell(node, "role"), state(of: node), cell(node, "clusters"), rounded(node["load"]),
+                cell(node, "id"), cell(node, "role"), state(of: node, machines), cell(node, "clusters"),
+                rounded(node["load"]),
                 cell(node, "address"), cell(node, "http"), labels(of: node),
             ])
         }
@@ -145,14 +146,16 @@ enum FleetTables {
         return Dictionary(ids.map { ($0, String($0.prefix(length))) }) { first, _ in first }
     }
 
-    private static func state(of node: JSONValue) -> String {
+    private static func state(of node: JSONValue, _ machines: [JSONValue]) -> String {
         let silence: String? =
             switch node["silentFor"] {
             case .number(let seconds)?: "silent \(Int64(seconds)) s"
             case .integer(let seconds)?: "silent \(seconds) s"
             default: nil
             }
-        let parts = [silence, node["isDraining"] == .bool(true) ? "draining" : nil].compactMap(\.self)
+        let isUnready = machines.contains { $0["node"] == node["id"] && $0["isReady"] == .bool(false) }
+        let parts = [silence ?? (isUnready ? "not ready" : nil), node["isDraining"] == .bool(true) ? "draining" : nil]
+            .compactMap(\.self)
         return parts.isEmpty ? "ok" : parts.joined(separator: ", ")
     }
 

@@ -29,7 +29,7 @@ enum StatusCommand {
     ) { options in
         guard !options.has("check") else { return try check(options) }
         let query = [("hash", options.has("hash") ? "1" : nil), ("fleet", "1")]
-        let value = try APIClient(options).get("/v1/status", query: query)
+        let value = try client(options).get("/v1/status", query: query)
         if options.has("json") {
             Terminal.writeJSON(value)
         } else {
@@ -37,10 +37,17 @@ enum StatusCommand {
         }
     }
 
+    /// A node gathers its status within 5 s, and monitoring plugins usually get 10 s.
+    private static func client(_ options: ParsedOptions) -> APIClient {
+        var client = APIClient(options)
+        if !options.has("hash") { client.timeLimit = .seconds(9) }
+        return client
+    }
+
     private static func check(_ options: ParsedOptions) throws {
         let status: JSONValue
         do {
-            status = try APIClient(options).get("/v1/status", query: [("fleet", "1")])
+            status = try client(options).get("/v1/status", query: [("fleet", "1")])
         } catch {
             throw CommandError("\(error)", exitStatus: Verdict.unknown.rawValue)
         }
@@ -62,19 +69,19 @@ enum StatusCommand {
             exitStatus: (isCritical ? Verdict.critical : .warning).rawValue)
     }
 
-    /// One line for each problem, and the remedy below those of each code.
+    /// One line for each problem, and each remedy below its problems.
     static func text(_ problems: [JSONValue]) -> String {
         guard !problems.isEmpty else { return "No problems.\n" }
-        let byCode = Dictionary(grouping: problems) { $0["code"]?.cell ?? "" }
+        let byRemedy = Dictionary(grouping: problems) { $0["remedy"]?.cell ?? "" }
         var (table, shown) = (TextTable(["", ""]), Set<String>())
         for first in problems {
-            let code = first["code"]?.cell ?? ""
-            guard shown.insert(code).inserted, let same = byCode[code] else { continue }
+            let remedy = first["remedy"]?.cell ?? ""
+            guard shown.insert(remedy).inserted, let same = byRemedy[remedy] else { continue }
             for problem in same.prefix(linesPerCodeMax) {
                 table.add([problem["severity"]?.cell.uppercased() ?? "", problem["message"]?.cell ?? ""])
             }
             if same.count > linesPerCodeMax { table.add(["", "and \(same.count - linesPerCodeMax) more"]) }
-            table.add(["", "  \(first["remedy"]?.cell ?? "") See \(first["runbook"]?.cell ?? "")"])
+            table.add(["", "  \(remedy) See \(first["runbook"]?.cell ?? "")"])
         }
         return table.text
     }

@@ -46,6 +46,9 @@ extension NodeServices {
         (machine.warnings, machine.isReady) = (status?.warnings ?? [], status?.ready ?? false)
         (machine.diskSize, machine.diskLeft) = (disk?.size, disk?.left)
         machine.recentFailures = failedRuns.recent
+        if let examples = engines.tools.get(RetryingRuns.self)?.examples, !examples.isEmpty {
+            machine.retryingRuns = examples
+        }
         machine.missingTimeZones = engines.missingTimeZones
         machine.certificateSeconds = certificateSeconds
         let clocks = await clockReadings()

@@ -100,6 +100,10 @@ extension NodeServices {
         if let warning = machines.checkpoints.warning { status.warnings.append(warning) }
         status.warnings += machines.migrationWarnings.withLock { $0.values.sorted() }
         if let warning = engines.context.gate.warning { status.warnings.append(warning) }
+        if engines.context.isStalled.withLock({ $0 }) {
+            status.warnings.append(
+                "its program does not respond, so it executes no runs: look for a blocking call, or restart it")
+        }
         if let warning = engines.payloadWarning { status.warnings.append(warning) }
         status.warnings += [view.policyWarning, await voterWarning(of: status.groups, view)].compactMap(\.self)
         if directory.mistake == nil, let call = await core.onLoop({ self.callOfSeed }) { status.warnings.append(call) }
@@ -225,7 +229,7 @@ extension GroupReport {
             warnings.append(
                 "\(group) continues without this node, so a prune does not reach it, and it keeps its old runs until it has "
                     + "fetched the new ones: give it more space, or empty its data directory and start it with --join while "
-                    + "all other nodes are healthy")
+                    + "all other nodes are healthy (with a new node ID during an upgrade)")
         }
         if isRecovering { warnings.append("\(group) is recovering from damage in its log: it has no vote here") }
         if voters.count == 2 { warnings.append("\(group) has two voters: it tolerates no failure") }

@@ -110,6 +110,7 @@ final class NodeServices: Sendable {
         failedRuns = FailedRuns(
             types: Set(workflows.map(\.definition.type.name)), now: { [loop = core.loop] in loop.now }, logger: logger)
         engines.tools.add(failedRuns)
+        engines.tools.add(RetryingRuns { [loop = core.loop] in loop.now })
         unreceivedMessages = UnreceivedMessages(logger: logger)
         engines.tools.add(unreceivedMessages)
         let context = FeatureContext(

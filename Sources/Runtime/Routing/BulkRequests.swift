@@ -143,21 +143,54 @@ struct CheckCompensation: RunRequest {
         return Reply(
             hasCompensated: link.map(run.hasCompensated) == true,
             hasHandled: isRelated == true && !needsChild
-                && link.flatMap { run.steps[ChildKey.end(of: $0.child)] } != nil,
+                && link.flatMap { run.steps[ChildKey.end(of: $0.child)] }.map { Run.isCompletion($0.value) } == false,
             parent: isRelated != false ? parent : nil)
     }
 }
 
+/// Asks whether a run cleans up with a child. Sent only from `FeatureLevel.release4` on.
+struct CheckCleanup: RunRequest {
+    static let name = "check-cleanup"
+    var id: String
+    /// Nil only asks for the run's parent.
+    var link: RunRelations.Parent?
+
+    struct Reply: Codable, Sendable {
+        var isCleanup: Bool
+        /// Nil unless the run is open.
+        var parent: RunRelations.Parent?
+    }
+
+    var subject: String? { id }
+    var patience: Duration { .seconds(3) }
+    func perform(on engine: WorkflowEngine) async throws -> Reply {
+        let run = try await engine.recordedRun(RunKey(defaultNamespace, id))
+        let isOpen = !run.status.isFinished && link?.runID ?? run.runID == run.runID
+        return Reply(isCleanup: link.map(run.cleansUp) == true, parent: isOpen ? run.relations?.parent : nil)
+    }
+}
+
 extension WorkflowRouter {
+    /// Returns the cancelled ancestor whose cleanup has started a run. A cluster that is down counts as none.
+    package func cleaningAncestor(of id: String) async -> String? {
+        var request = CheckCleanup(id: id)
+        while let reply = try? await perform(request, on: request.id) {
+            if reply.isCleanup { return request.id }
+            guard let parent = reply.parent, !InternalID.isInternal(parent.workflowID) else { break }
+            request = CheckCleanup(id: parent.workflowID, link: parent)
+        }
+        return nil
+    }
+
     /// Returns the ancestor that has compensated for a failed run, if one has and is still retained.
     /// - Parameter ifHandled: gets an ancestor that has continued despite the failure.
-    package func compensatedAncestor(of id: String, ifHandled: (String) -> Void) async throws -> String? {
+    package func compensatedAncestor(of id: String, ifHandled: (String) throws -> Void) async throws -> String? {
         var request = CheckCompensation(id: id)
         do {
             while true {
                 let reply = try await perform(request, on: request.id)
                 if reply.hasCompensated { return request.id }
-                if reply.hasHandled == true { ifHandled(request.id) }
+                if reply.hasHandled == true { try ifHandled(request.id) }
                 guard let parent = reply.parent, !InternalID.isInternal(parent.workflowID) else { return nil }
                 request = CheckCompensation(id: parent.workflowID, link: parent)
             }

@@ -34,6 +34,7 @@ package struct CloseChild: RunRequest {
     var sparesSlot: Bool?
     var hasTimedOut: Bool?
     var sparesCleanup: Bool?
+    var mayBeRetried: Bool?
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> Reply {
@@ -42,7 +43,8 @@ package struct CloseChild: RunRequest {
             return Reply(isSpared: true)
         }
         try await engine.closeChild(
-            id, of: parent, policy, hasTimedOut: hasTimedOut == true, sparesCleanup: sparesCleanup == true)
+            id, of: parent, policy, hasTimedOut: hasTimedOut == true, sparesCleanup: sparesCleanup == true,
+            mayBeRetried: mayBeRetried == true)
         return Reply()
     }
 }

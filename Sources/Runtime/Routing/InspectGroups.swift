@@ -31,6 +31,7 @@ package struct InspectGroups: NodeLevelRequest {
                 GroupInspection(
                     group: id, membership: membership, holdings: holdings ?? nil,
                     stopReason: report?.stopReason?.message, writeProblem: report?.proposalRefusal?.message))
+            inspections[inspections.count - 1].stall = report?.stall?.message
         }
         return inspections
     }

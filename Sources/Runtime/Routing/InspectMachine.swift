@@ -5,7 +5,7 @@ package import FlotillaFleet
 package struct InspectMachine: NodeLevelRequest {
     package typealias Reply = MachineStatus
     package static let name = "inspectMachine"
-    package var patience: Duration { .seconds(1) }
+    package var patience: Duration { .seconds(2) }
 
     package func perform(on node: AnsweringNode) async throws -> Reply { await node.machine() }
 

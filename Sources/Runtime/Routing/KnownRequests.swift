@@ -36,6 +36,8 @@ package struct KnownRequests: Sendable {
         known.add(CheckSelection.self)
         known.add(ReportChildEnd.self)
         known.add(CloseChild.self)
+        known.add(RetryChild.self)
+        known.add(CheckCleanup.self)
         known.add(ForkRunRequest.self)
         known.add(DescribeQueue.self)
         known.add(SetQueue.self)

@@ -108,7 +108,7 @@ package struct BulkOrder: Codable, Sendable {
             // A run that has paused or failed again is not changed a second time.
             case .resume:
                 run.status != .paused && !run.hasUnfinishedCleanup || run.intervention?.requestedAt ?? 0 > began
-            case .retry: !run.isRetainedAsFailure || run.finishedAt ?? .max >= began
+            case .retry: !run.isFailure || run.finishedAt ?? .max >= began
             case .signal: change.isApplied(to: run)
             case .prune: false
             }

@@ -86,6 +86,12 @@ package struct ReplayMarker: Hashable, Sendable {
         case recomputed
         /// This fork lacks what steps wrote to this series. The value counts the function's writes that those had replaced.
         case omitted
+        /// This step has outlasted the grace period of the run's timeout.
+        case cutOff = "cut-off"
+        /// This message was sent before the run's timeout and answered after it, so it is no cleanup.
+        case sentEarlier = "sent-earlier"
+        /// The child with this ID had completed when the run ended as cancelled without its result.
+        case uncollected
     }
 
     package var kind: Kind
@@ -166,6 +172,15 @@ extension StepKey {
 }
 
 extension Run {
+    mutating func mark(_ kind: ReplayMarker.Kind, _ step: StepKey, _ context: ApplyContext) {
+        guard !isMarked(kind, step) else { return }
+        record(Array("true".utf8), as: ReplayMarker(kind, RecordKey(.step, step)).key, context)
+    }
+
+    package func isMarked(_ kind: ReplayMarker.Kind, _ step: StepKey) -> Bool {
+        steps[ReplayMarker(kind, RecordKey(.step, step)).key] != nil
+    }
+
     /// Whether a worker needs to know fingerprints to read the run.
     package var hasFingerprints: Bool {
         var found = progress.values.contains { $0.fingerprint != 0 }

@@ -2,9 +2,12 @@ import FlotillaRaft
 import FlotillaValues
 
 extension Run {
-    private static let warningsMax = 20
+    static let warningsMax = 20
 
     private var relationWarnings: [String] {
+        if status == .completed, relations?.isClosedByParent == true {
+            return ["it has completed after its parent's end, so that parent has not compensated for it"]
+        }
         guard !status.isFinished, let relations else { return [] }
         var warnings = relations.outbox.elements.compactMap { $0.value.retryWarning }
         if cancellation != nil, steps[ReplayMarker.spared.key] != nil {
@@ -21,6 +24,7 @@ extension Run {
         let corrected = Set(
             markers.filter { $0.marker.kind == .reserved }.map { ReplayMarker(.edited, $0.marker.call) })
         func warning(_ marker: ReplayMarker) -> String? {
+            if marker.kind == .uncollected, cancellation == nil { return nil }
             guard corrected.contains(marker) else { return marker.warning }
             return
                 "calls of \(marker.call.kind) '\(marker.call.key.name)' were added, moved or changed among the recorded ones"
@@ -92,12 +96,17 @@ extension ReplayMarker {
         case .unawaited:
             "cleanup could not wait for '\(call.key.name)', because the next execution receives the messages; wait before "
                 + "you continue as new"
+        case .cutOff:
+            "step \(call.key) has outlasted the grace period; it may have had its effect, or may still have it"
+        case .uncollected:
+            "the child '\(call.key.name)' has completed, but the cancellation came before its result; an undo step that "
+                + "follows that result has not run"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
         case .retried, .redone, .restarted, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced,
             .inDoubt,
             .awaited,
             .inexact,
-            .stale,
+            .stale, .sentEarlier,
             .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared:
             nil
         }

@@ -119,4 +119,11 @@ extension WorkflowFailure {
     /// The failure of a step whose task was cancelled.
     package static let cancelledStep = WorkflowFailure(
         type: "CancellationError", message: "the task of the step was cancelled")
+    /// The failure of a step that would have continued if its run had not been cancelled.
+    package static let stepOfCancelledRun = WorkflowFailure(WorkflowError.runCancelled)
+}
+
+extension WorkflowError {
+    package static let runCancelled = WorkflowError(
+        .cancelled, "the workflow was cancelled; clean up and rethrow this error")
 }

@@ -12,6 +12,13 @@ extension WorkflowState {
     /// by several nodes do not pass together.
     func checkLimits(_ start: WorkflowOperation.StartRun, _ context: ApplyContext) throws(Refused) {
         guard !mutated(.admitsAboveLimits) else { return }
+        // A superseding start also ends a run.
+        if let options = start.options, options.debounce != nil, context.featureLevel >= FeatureLevel.release4,
+            queues.lines[ByteText(options.queue ?? "")]?.hasDebounced(Run.debounceKey(start.type, options.key ?? ""))
+                == true
+        {
+            return
+        }
         var open = start.runLimit == 0 ? 0 : unfinishedCount
         // A schedule never ends, so schedules alone could reach the limit.
         if open > 0, open >= start.runLimit, context.featureLevel >= FeatureLevel.release4 {

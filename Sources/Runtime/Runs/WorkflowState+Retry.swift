@@ -124,6 +124,19 @@ extension Run {
         return keys
     }
 
+    /// Whether the run has ended, and a retry or a resume could need the children that it has closed.
+    package var mayReopenChildren: Bool {
+        status.isFinished && isRetainedAsFailure && (hasUnfinishedCleanup || retryPlan?.isCompensated != true)
+    }
+
+    /// Whether the run is cancelled, and cleans up with this child.
+    package func cleansUp(with link: RunRelations.Parent) -> Bool {
+        guard !status.isFinished, link.runID == runID, let deliveredAt = steps[.endRequest]?.recordedAt else {
+            return false
+        }
+        return relations?.children[link.child]?.startedAt ?? .min > deliveredAt
+    }
+
     var planForRetry: RetryPlan? {
         let afterTimeout = planAfterTimeout
         guard status == .failed else { return afterTimeout }
@@ -151,7 +164,10 @@ extension Run {
         // The other records must stay: a step may be in doubt, and the function may have left a timeout in time.
         restartTimeouts(of: self, context)
         record(Array("true".utf8), as: ReplayMarker.restarted.key, context)
-        for step in plan.interruptedSteps { attempts.remove(step) }
+        for step in plan.interruptedSteps {
+            attempts.remove(step)
+            steps.remove(ReplayMarker(.cutOff, RecordKey(.step, step)).key)
+        }
         (cancellation, intervention, isClosedByParentsTimeout) = (nil, nil, false)
     }
 
@@ -176,7 +192,7 @@ extension Run {
 
     fileprivate mutating func forget(_ plan: RetryPlan, _ context: ApplyContext) {
         for step in plan.steps {
-            forgetAttempts(at: step)
+            if isMarked(.cutOff, step) { attempts.remove(step) } else { forgetAttempts(at: step) }
             // A refused signal or child start is recorded as a result.
             steps.remove(step)
         }

@@ -24,7 +24,7 @@ package struct APIClient {
     private static let certificatesDefault = "certs"
 
     /// Longer than a node waits for a majority, so that it can say what is wrong.
-    private static let timeLimit: Duration = .seconds(35)
+    package var timeLimit: Duration = .seconds(35)
 
     /// With its scheme.
     package let address: String
@@ -77,7 +77,7 @@ package struct APIClient {
                 method: method, url: url, body: body?.bytes,
                 headers: (body == nil ? [] : [("Content-Type", "application/json")]) + headers,
                 certificates: certificates,
-                timeout: Self.timeLimit + wait)
+                timeout: timeLimit + wait)
         } catch {
             throw CommandError(
                 "\(error.message) (set the address with --http or \(Self.environmentName))")

@@ -343,7 +343,12 @@ private struct BulkRunner {
             let message = "its parent '\(parent)' may have handled the timeout; retry the parent, or this run by its ID"
             return .refused(BulkOperation.Failure(id: target.id, message: message))
         }
-        func warn(of ancestor: String) {
+        func warn(of ancestor: String) throws {
+            guard state.order.filter.type != nil || state.order.filter.parent != nil else {
+                throw WorkflowError(
+                    .rejected,
+                    "'\(ancestor)' has continued without it; to retry it all the same, select it by type, parent or ID")
+            }
             context.logger.warning("retrying '\(target.id)', although '\(ancestor)' has continued without it")
         }
         do {
@@ -351,6 +356,14 @@ private struct BulkRunner {
                 let ancestor = try await router.compensatedAncestor(of: target.id, ifHandled: warn)
             {
                 let message = "'\(ancestor)' has compensated for it; fork that run, or retry this one by its ID"
+                return .refused(BulkOperation.Failure(id: target.id, message: message))
+            }
+            if state.order.action == .cancel, target.follows != nil,
+                let ancestor = await router.cleaningAncestor(of: target.id)
+            {
+                // The pass over all runs counts it.
+                if target.isEarly == true { return .delayed }
+                let message = "it is the cleanup of the cancelled '\(ancestor)'; to cancel it all the same, give its ID"
                 return .refused(BulkOperation.Failure(id: target.id, message: message))
             }
             if target.isEarly == true, try await delay(target, router) { return .delayed }

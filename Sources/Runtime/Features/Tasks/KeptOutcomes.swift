@@ -9,13 +9,14 @@ import FlotillaWorkflows
 // outcome for the next one.
 
 extension NodeTasks {
+    /// - Parameter outcome: nil gives the task back.
     /// - Returns: whether the assignment's record has an outcome now. The first one counts.
-    func keep(_ outcome: TaskOutcome, of token: TaskToken, in run: WorkflowDescription) async -> Bool {
+    func keep(_ outcome: TaskOutcome?, of token: TaskToken, in run: WorkflowDescription) async -> Bool {
         guard router.core.featureLevel.agreed >= FeatureLevel.release4,
             case (let progress, var record)? = run.assignment(of: token)
         else { return false }
         guard record.outcome == nil else { return true }
-        record.outcome = outcome
+        if let outcome { record.outcome = outcome } else { record.isOver = true }
         guard run.info.status != .running || router.engines.context.isFleetHeld.withLock({ $0 }),
             let value = try? JSONCoding.encode(record)
         else { return false }
@@ -40,7 +41,7 @@ extension WorkflowDescription {
 extension RunExecution {
     /// Returns the outcome that a task's open attempt had before this execution.
     func keptOutcome(of step: StepKey) -> TaskOutcome? {
-        guard let progress = recorded.openProgress(of: step), let json = try? environment.codec.decode(progress.value)
+        guard let progress = recorded.openProgress(of: step), let json = try? readable(progress.value)
         else { return nil }
         return (try? JSONCoding.decode(TaskRecord.self, from: json))?.outcome
     }

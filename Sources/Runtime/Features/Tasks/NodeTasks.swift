@@ -364,7 +364,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
                     .conflict, "this attempt is obsolete: the task has a result or another worker, or its run has ended"
                 )
             }
-            if let outcome, let run, await keep(outcome, of: token, in: run) { return }
+            if let run, await keep(outcome, of: token, in: run) { return }
             try await loop.sleep(for: .milliseconds(100))
         }
         throw WorkflowError(.unavailable, "the task's run currently has no owner; retry the request")

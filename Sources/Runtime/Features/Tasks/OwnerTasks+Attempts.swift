@@ -44,6 +44,8 @@ extension OwnerTasks {
                 // Given out by an owner before this one: the worker is at it, unless it is lost as well.
                 (record, assignment) = (given, assign(offer, given))
                 offer.number = takeUp(offer)
+                freeSlot(of: given.digest)
+                step.heart.execution.noteAssignment(of: step.heart.step)
                 if let kept = step.heart.execution.keptOutcome(of: step.heart.step) {
                     assignment.tell(.outcome(kept), now: loop.now)
                 }
@@ -52,8 +54,14 @@ extension OwnerTasks {
                 (record, assignment, offer.number) = try await give(
                     offer, input, workflowID, step, ledger, losses, progress)
             }
-            let number = offer.number
-            defer { leave(number) }
+            let (number, digest) = (offer.number, record.digest)
+            defer {
+                if Task.isCancelled, step.heart.execution.isDraining {
+                    keepSlot(number, for: digest)
+                } else {
+                    leave(number)
+                }
+            }
             switch try await follow(assignment, &record, offer, step, forAtLeast: least) {
             case .outcome(let outcome):
                 guard let failure = outcome.failure else { return outcome.output ?? Array("null".utf8) }
@@ -143,6 +151,7 @@ extension OwnerTasks {
                 losses: losses, progress: progress,
                 assignedAt: offer.timeouts?.run == nil ? nil : loop.wallNow.nanoseconds,
                 polls: polls.isEmpty ? nil : polls)
+            step.heart.execution.noteAssignment(of: step.heart.step)
             try await step.record(record)
             let assignment = assign(offer, record)
             ledger.add(assignment, record.digest, self)

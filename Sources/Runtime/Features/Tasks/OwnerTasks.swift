@@ -27,6 +27,8 @@ package final class OwnerTasks: Sendable {
         var assignments: [[UInt8]: TaskAssignment] = [:]
         /// What came of them is on record. Workers ask again where they have not heard that.
         var ended: Set<[UInt8]> = []
+        /// The tasks of held or paused runs that workers continue, by their digests.
+        var unattended: [[UInt8]: (number: UInt64, heardAt: MonotonicTime)] = [:]
         var changes = Changes()
     }
 
@@ -182,6 +184,17 @@ package final class OwnerTasks: Sendable {
         bell.ring()
     }
 
+    /// Keeps a task counted against its queue's limit after its execution has stopped, while its worker reports to this node.
+    func keepSlot(_ number: UInt64, for digest: [UInt8]) {
+        freeSlot(of: digest)
+        let now = loop.now
+        state.withLock { $0.unattended[digest] = (number, now) }
+    }
+
+    func freeSlot(of digest: [UInt8]) {
+        if let task = state.withLock({ $0.unattended.removeValue(forKey: digest) }) { leave(task.number) }
+    }
+
     func assign(_ offer: TaskOffer, _ record: TaskRecord) -> TaskAssignment {
         let assignment = TaskAssignment(of: offer, to: record.worker, polls: record.polls ?? [], now: loop.now)
         state.withLock { $0.assignments[record.digest] = assignment }
@@ -204,6 +217,19 @@ package final class OwnerTasks: Sendable {
     package var offers: [TaskOffer] {
         let (waiting, given) = state.withLock { ($0.waiting.values.map(\.offer), Array($0.given.values)) }
         return given.filter { isLimited($0.queue) } + waiting
+    }
+
+    /// The waiting tasks by name, queue and labels. Resources are left out, because workers report only their free ones.
+    var waitingTasks: [WaitingRuns] {
+        var counts: [TaskOffer: Int] = [:]
+        let (waiting, queued) = state.withLock { ($0.waiting, $0.queued) }
+        for (number, task) in queued.values.joined() where !task.step.isEmpty {
+            guard let offer = waiting[number]?.offer else { continue }
+            var kind = TaskOffer(offer.task, queue: offer.queue)
+            kind.needs.labels = offer.needs.labels
+            counts[kind, default: 0] += 1
+        }
+        return counts.map { WaitingRuns(offer: $0, count: $1) }
     }
 
     package func takeChanges() -> Changes {
@@ -237,14 +263,19 @@ package final class OwnerTasks: Sendable {
 
     /// - Returns: whether somebody here waits for it.
     package func hear(_ digest: [UInt8], progress: [UInt8]?) -> Bool {
-        guard let assignment = state.withLock({ $0.assignments[digest] }) else { return false }
-        assignment.tell(progress.map { .progress($0) }, now: loop.now)
+        let now = loop.now
+        guard let assignment = state.withLock({ $0.assignments[digest] }) else {
+            state.withLock { $0.unattended[digest]?.heardAt = now }
+            return false
+        }
+        assignment.tell(progress.map { .progress($0) }, now: now)
         return true
     }
 
     /// What came of a task; the first word counts.
     /// - Returns: whether it is on record; nil where nobody here waits for it.
     package func finish(_ digest: [UInt8], _ news: TaskAssignment.News) async throws -> Bool? {
+        freeSlot(of: digest)
         let (assignment, hasEnded) = state.withLock { ($0.assignments[digest], $0.ended.contains(digest)) }
         guard let assignment else { return hasEnded ? true : nil }
         assignment.tell(news, now: loop.now)
@@ -263,6 +294,8 @@ package final class OwnerTasks: Sendable {
     func sweep(excusing outage: Duration) {
         let now = loop.now
         missedPolls.withLock { $0.sweep(at: now) }
+        let silent = state.withLock { $0.unattended }.filter { $0.value.heardAt.duration(to: now) > Self.silenceMax }
+        for (digest, _) in silent.sorted(by: { $0.value.number < $1.value.number }) { freeSlot(of: digest) }
         for assignment in state.withLock({ Array($0.assignments.values) }) {
             if missedPolls.withLock({ $0.contains(assignment) }) { assignment.tell(.released, now: now) }
             if outage > .zero { assignment.excuse(outage, now: now) }

@@ -135,12 +135,15 @@ package struct ListQueues: TaskRequest {
         var lengths: [String: Int]
         /// Nil from older nodes.
         var runs: [WaitingRuns]?
+        var tasks: [WaitingRuns]?
     }
 
     package init() {}
 
     func perform(on exchange: NodeTasks) async throws -> Reply {
-        Reply(workers: exchange.kept.workers, lengths: exchange.kept.lengths, runs: exchange.waitingRuns)
+        Reply(
+            workers: exchange.kept.workers, lengths: exchange.kept.lengths, runs: exchange.waitingRuns,
+            tasks: exchange.owned.waitingTasks)
     }
 }
 

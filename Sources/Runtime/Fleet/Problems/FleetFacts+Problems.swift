@@ -34,6 +34,7 @@ extension FleetFacts {
         case .runsParked: heldRuns(code, \.parked, "parked, because no live node has this version")
         case .runsPaused: heldRuns(code, \.paused, "paused")
         case .runsFailed: failedRuns
+        case .runsRetrying: view.state.isHeld ? [] : retryingRuns
         case .idWindowShortened: shortenedIDWindow
         case .nodeWarning: nodeWarnings
         }
@@ -67,8 +68,11 @@ extension FleetFacts {
         }
         for cluster in clusters where view.lostQuorum(of: cluster) == nil {
             guard let cause = view.status(of: cluster).problem else { continue }
-            found.append(
-                FleetProblem(.clusterStuck, .critical, subject: cluster.id.text, "\(cluster.name): \(cause)"))
+            var problem = FleetProblem(.clusterStuck, .critical, subject: cluster.id.text, "\(cluster.name): \(cause)")
+            if cause.hasPrefix(FleetView.unwritablePrefix) || cause.contains("free space on their disks") {
+                problem.cause = .diskLow
+            }
+            found.append(problem)
         }
         return found
     }
@@ -181,8 +185,11 @@ extension FleetFacts {
 
     private var queuesWithoutWorkers: [FleetProblem] {
         queues.compactMap { queue in
-            let runs = queue.unserved.sorted { $0.key < $1.key }.map {
+            var runs = queue.unserved.sorted { $0.key < $1.key }.map {
                 "\(counted($0.value, "waiting run")) of \($0.key)"
+            }
+            runs += queue.unservedTasks.sorted { $0.key < $1.key }.map {
+                "\(counted($0.value, "waiting task")) \($0.key)"
             }
             guard !runs.isEmpty || queue.waiting > 0 && queue.workers == 0 else { return nil }
             let waiting = runs.isEmpty ? counted(queue.waiting, "waiting task") : runs.prefix(5).joined(separator: ", ")
@@ -229,6 +236,15 @@ extension FleetFacts {
         let message =
             "a cluster has reached its cap of \(counted(count, "remembered ID")), so older IDs can run again before their window ends"
         return [FleetProblem(.idWindowShortened, .warning, subject: "fleet", message)]
+    }
+
+    private var retryingRuns: [FleetProblem] {
+        let examples = machines.reduce(into: [String: String]()) {
+            $0.merge($1.retryingRuns ?? [:]) { first, _ in first }
+        }
+        return examples.sorted { $0.key < $1.key }.map {
+            FleetProblem(.runsRetrying, .warning, subject: $0.key, "a run of '\($0.key)' keeps retrying: \($0.value)")
+        }
     }
 
     private var failedRuns: [FleetProblem] {

@@ -9,6 +9,8 @@ package struct FleetFacts: Sendable {
         package var workers: Int
         /// The numbers of waiting runs that none of the workers can execute, by what they need.
         package var unserved: [String: Int] = [:]
+        /// The same for tasks, if the queue has other workers.
+        package var unservedTasks: [String: Int] = [:]
 
         package init(name: String, waiting: Int, workers: Int) {
             (self.name, self.waiting, self.workers) = (name, waiting, workers)

@@ -29,6 +29,7 @@ package struct FleetProblem: Hashable, Sendable {
         case runsParked = "runs_parked"
         case runsPaused = "runs_paused"
         case runsFailed = "runs_failed"
+        case runsRetrying = "runs_retrying"
         case idWindowShortened = "id_window_shortened"
         case nodeWarning = "node_warning"
     }
@@ -39,6 +40,8 @@ package struct FleetProblem: Hashable, Sendable {
     package var subject: String
     /// One line that names the subject and the cause.
     package var message: String
+    /// The code whose remedy applies instead of its own.
+    package var cause: Code?
 
     package init(_ code: Code, _ severity: Severity, subject: String, _ message: String) {
         (self.code, self.severity, self.subject) = (code, severity, subject)
@@ -88,7 +91,12 @@ extension FleetProblem.Code {
                 "Start a node or a worker with this version, resume a drained node, or move the runs."
             )
         case .runsPaused: ("a-workflow-is-stuck", "Fix the cause, then run 'flotilla workflow resume'.")
-        case .runsFailed: ("runs-are-failing", "Fix the cause, then run 'flotilla workflow retry'.")
+        case .runsFailed:
+            (
+                "runs-are-failing",
+                "Fix the cause, then retry them. Fork those that have compensated, and resume unfinished cleanup."
+            )
+        case .runsRetrying: ("runs-keep-retrying", "Fix the cause. The runs then continue by themselves.")
         case .idWindowShortened: ("the-id-window-is-shortened", "Raise --max-remembered-ids on all nodes.")
         case .nodeWarning: ("a-node-reports-a-warning", "The node's log may have details.")
         }

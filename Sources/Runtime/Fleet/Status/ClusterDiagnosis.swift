@@ -32,6 +32,8 @@ extension FleetView {
                     ? "flotilla cluster recover" : "stop this node, and run flotilla storage rescue on its data")
         } else if let problem = noRoom(best.membership, answers) {
             status.problem = problem
+        } else if best.membership.isLeader, let stall = best.stall {
+            status.problem = stall
         } else if leader == nil {
             status.problem = "it has no leader; a majority is reachable, so an election is in progress"
         } else if let (node, reason) = stopped(answers) {
@@ -107,12 +109,14 @@ extension FleetView {
             + (absent + stopped + recovering).joined(separator: ", ")
     }
 
+    static let unwritablePrefix = "no majority can write: "
+
     /// Members that answer and cannot write are no majority for a command.
     private func noRoom(_ own: GroupMembership, _ answers: [NodeID: GroupInspection]) -> String? {
         let full = answers.filter { $0.value.writeProblem != nil }
         guard !full.isEmpty, !own.hasQuorum(where: { answers[$0] != nil && full[$0] == nil }) else { return nil }
-        let texts = full.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value.writeProblem ?? "")" }
-        return "no majority can write: " + texts.joined(separator: "; ")
+        return Self.unwritablePrefix
+            + (full.min { $0.key < $1.key }.map { "\($0.key): \($0.value.writeProblem ?? "")" } ?? "")
     }
 
     private func stopped(_ answers: [NodeID: GroupInspection]) -> (NodeID, String)? {

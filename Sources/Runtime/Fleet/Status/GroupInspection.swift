@@ -11,6 +11,8 @@ package struct GroupInspection: Codable, Hashable, Sendable {
     package var stopReason: String?
     /// Why nothing can be written there for now, mostly that the disk is full.
     package var writeProblem: String?
+    /// Why the group commits nothing although a majority answers.
+    package var stall: String?
 
     package init(
         group: GroupID, membership: GroupMembership, holdings: GroupHoldings? = nil, stopReason: String? = nil,

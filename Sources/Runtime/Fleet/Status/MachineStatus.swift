@@ -20,6 +20,8 @@ package struct MachineStatus: Codable, Hashable, Sendable {
     /// Both are nil from earlier versions.
     package var isReady: Bool?
     package var recentFailures: [RecentFailures]?
+    /// By workflow type, a call that has been failing for a minute.
+    package var retryingRuns: [String: String]?
     /// How far its clock is ahead of the majority's; negative if it is behind.
     package var clockSkewSeconds: Double?
     /// How far the time of any of its groups is ahead of the majority's clocks.

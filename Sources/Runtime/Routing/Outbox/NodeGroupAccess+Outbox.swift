@@ -10,12 +10,25 @@ extension NodeGroupAccess: OutboxAccess {
     private static var endBytesMax: Int { 5_600_000 }
 
     package func deliver(_ delivery: OutboxDelivery) async throws -> DeliveryOutcome {
+        let (retrying, id) = (router.engines.tools.get(RetryingRuns.self), delivery.from.workflowID.text)
+        func call() -> String { "the request to '\(delivery.message.workflowID)'" }
+        do {
+            let outcome = try await finalOutcome(of: delivery)
+            retrying?.forget(id, call: call())
+            return outcome
+        } catch let error as WorkflowError {
+            retrying?.note(id, type: delivery.type, call: call(), error: "\(error)", interval: .seconds(30))
+            throw error
+        }
+    }
+
+    private func finalOutcome(of delivery: OutboxDelivery) async throws -> DeliveryOutcome {
         do {
             return try await tell(delivery)
         } catch let error as WorkflowError where error.code.isFinal {
             return DeliveryOutcome(error)
         } catch let error as WorkflowError
-            where error.code == .tooManyWorkflows && delivery.from.workflowID.text.hasPrefix(InternalID.schedulePrefix)
+            where error.code == .tooManyWorkflows && delivery.type == scheduleTypeName
             && core.featureLevel.agreed >= FeatureLevel.release4
         {
             // A schedule retries by itself.
@@ -39,10 +52,12 @@ extension NodeGroupAccess: OutboxAccess {
             let started = try await router.start(start, id: id)
             return DeliveryOutcome(runID: started.runID)
         case .closeChild(let policy):
+            let isUpgraded = core.featureLevel.agreed >= FeatureLevel.release4
             let request = CloseChild(
                 id: id, parent: delivery.runID, policy: policy, sparesSlot: delivery.sparesSlot ? true : nil,
                 hasTimedOut: delivery.hasTimedOut ? true : nil,
-                sparesCleanup: delivery.sparesCleanup && core.featureLevel.agreed >= FeatureLevel.release4 ? true : nil)
+                sparesCleanup: delivery.sparesCleanup && isUpgraded ? true : nil,
+                mayBeRetried: delivery.mayBeRetried && isUpgraded ? true : nil)
             guard try await router.perform(request, on: id).isSpared != true else {
                 throw WorkflowError(.unavailable, "the child keeps its slot until its queued siblings have ended")
             }

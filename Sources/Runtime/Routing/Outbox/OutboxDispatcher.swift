@@ -23,6 +23,10 @@ package struct OutboxDelivery: Sendable {
     var hasTimedOut = false
     /// Whether the sender has ended, and not because an operator terminated it.
     var sparesCleanup = false
+    /// Whether an operator can reopen the sender.
+    var mayBeRetried = false
+    /// The sender's workflow type.
+    var type = ""
 
     package var address: RunAddress { RunAddress(workflowID: from.workflowID.text, runID: runID) }
 }
@@ -304,6 +308,7 @@ extension OutboxDelivery {
         (trace, hasTimedOut) = (run.span, run.isStoppedByTimeout)
         let isEndedByEngine = hasTimedOut || run.hasUnfinishedCleanup || run.relations?.isClosedByParent == true
         sparesCleanup = message.followsParentsEnd && (run.status != .terminated || isEndedByEngine)
+        (type, mayBeRetried) = (run.type.name, message.followsParentsEnd && run.mayReopenChildren)
         sparesSlot = message.followsParentsEnd && run.relations?.outbox.count ?? 0 > 1
         if message.content == .reportEnd { (parent, end) = (run.relations?.parent, WorkflowOutcome(run)) }
     }

@@ -53,6 +53,8 @@ package struct RunRelations: Sendable {
     package var parent: Parent?
     /// The parent's end cancelled or terminated the run, so a retry of the parent brings it back.
     package var isClosedByParent = false
+    /// Whether a retry of the parent that has closed the run would need it.
+    package var isKeptForParent = false
     /// Children by the steps that their starts are recorded as.
     package var children = BucketedMap<StepKey, Child>()
     /// Messages that have not been delivered, by number: in the order in which they were sent.
@@ -97,7 +99,7 @@ package struct RunRelations: Sendable {
     /// - Parameter execution: the one that is over.
     package func continued(from execution: UInt64, keeping kept: [StepKey]) -> RunRelations? {
         var next = RunRelations()
-        (next.parent, next.isClosedByParent) = (parent, isClosedByParent)
+        (next.parent, next.isClosedByParent, next.isKeptForParent) = (parent, isClosedByParent, isKeptForParent)
         next.sentCount = sentCount
         for key in kept {
             if let child = children[key] { next.children.insert(child, for: key) }
@@ -152,13 +154,18 @@ extension RunRelations {
         }
         writer.varint(4, sentCount)
         writer.bool(5, isClosedByParent)
+        writer.bool(6, isKeptForParent)
     }
 
     package init(from reader: inout ProtobufReader) throws(WireError) {
         self.init()
         while let field = try reader.next() {
-            if field == 4 || field == 5 {
-                if field == 4 { sentCount = try reader.varint() } else { isClosedByParent = try reader.bool() }
+            if (4...6).contains(field) {
+                switch field {
+                case 4: sentCount = try reader.varint()
+                case 5: isClosedByParent = try reader.bool()
+                default: isKeptForParent = try reader.bool()
+                }
                 continue
             }
             var inner = try reader.message()

@@ -134,6 +134,7 @@ extension WorkflowState {
         (next.trace, next.fork, next.deeds) = (former.trace, former.fork, former.deeds)
         next.isListed = former.isListed
         (next.gate, next.successor) = (former.gate, former.successor)
+        if next.gate?.delayedUntil ?? 0 != 0 { next.gate?.follow(.parked) }
         next.messages = former.messages?.continued(at: context.time)
         next.relations = closingRelations(former, at: context.time, isLast: false, keeping: Set(kept))?
             .continued(from: former.execution, keeping: kept)
@@ -167,6 +168,10 @@ extension WorkflowState {
         kept.finishedAt = context.time
         kept.cancellation = nil
         kept.isListed = false
+        if kept.type.name == scheduleTypeName, context.featureLevel >= FeatureLevel.release4 {
+            // The search for failing schedules is bounded, so former executions would hide current ones.
+            kept.attributes = kept.attributes.merging([ByteText(scheduleFailingAttribute): nil])
+        }
         restore(kept, for: formerKey)
         changes.runs.append(formerKey)
     }

@@ -13,6 +13,8 @@ extension WorkflowOperation {
         package var accepts: Bool
         /// With `cancel`, from `FeatureLevel.release4` on: it only sets `Run.expectsCancellation`.
         package var isAnnouncement = false
+        /// With an owner's `pause`, from `FeatureLevel.release4` on: no step was running, so none comes into doubt.
+        package var isInOrder = false
 
         package init(workflowID: String, action: WorkflowAction, reason: String, accepts: Bool = false) {
             (self.workflowID, self.action, self.reason, self.accepts) = (workflowID, action, reason, accepts)
@@ -34,12 +36,13 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         writer.string(3, reason)
         writer.bool(4, accepts)
         writer.bool(5, isAnnouncement)
+        writer.bool(6, isInOrder)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var (workflowID, reason) = ("", "")
         var action: WorkflowAction?
-        var (accepts, isAnnouncement) = (false, false)
+        var (accepts, isAnnouncement, isInOrder) = (false, false, false)
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
@@ -47,12 +50,13 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
             case 3: reason = try reader.string()
             case 4: accepts = try reader.bool()
             case 5: isAnnouncement = try reader.bool()
+            case 6: isInOrder = try reader.bool()
             default: throw reader.unknownField(in: "controlRun")
             }
         }
         guard let action else { throw WireError(.invalidValue, "an action on a run that this version does not know") }
         self.init(workflowID: workflowID, action: action, reason: reason, accepts: accepts)
-        self.isAnnouncement = isAnnouncement
+        (self.isAnnouncement, self.isInOrder) = (isAnnouncement, isInOrder)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -87,18 +91,18 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         {
             state.update(key) { $0.relations?.isClosedByParent = false }
         }
-        return try state.control(workflowID, action, reason: reason, context)
+        return try state.control(workflowID, action, reason: reason, isInOrder: isInOrder, context)
     }
 }
 
 extension WorkflowState {
     mutating func control(
-        _ workflowID: String, _ action: WorkflowAction, reason: String, _ context: ApplyContext
+        _ workflowID: String, _ action: WorkflowAction, reason: String, isInOrder: Bool = false, _ context: ApplyContext
     ) throws(Refused) -> OperationResult {
         let key = RunKey(context.namespace, workflowID)
         guard let run = runs[key] else { throw absence(of: key) }
         let request = Run.Request(reason: reason, requestedAt: context.time)
-        let isInterrupted = mayBeExecuting(run, key)
+        let isInterrupted = !isInOrder && mayBeExecuting(run, key)
         switch (action, run.status) {
         case (.cancel, .running), (.cancel, .parked), (.cancel, .paused):
             guard run.cancellation == nil else { return OperationResult(wasDone: true) }

@@ -89,11 +89,18 @@ extension WorkflowOperation.FinishRun: ReplicatedOperation {
             }
             guard context.featureLevel >= FeatureLevel.release4 else { return }
             answer.unreceivedCount = run.unreceivedCount
+            guard run.status == .cancelled else { return }
+            let completed = run.relations?.children.sorted().filter { $0.value.end.map(Run.isCompletion) == true } ?? []
+            for (_, child) in completed.prefix(Run.warningsMax) {
+                run.mark(.uncollected, StepKey(child.workflowID, 0), context)
+            }
+            if run.hasCutOffStep { (run.status, run.intervention) = (.terminated, run.cancellation) }
         }
         if retryPlan != nil, state.runs.read(key, { $0.isOwedRetry }) == true {
             try state.retry(key, context)
             return OperationResult(hasMore: true)
         }
+        if result == .cancelled, state.runs.read(key, { $0.isTimedOut }) == true { state.changes.timedOut.append(key) }
         state.closeRelations(key, time: context.time)
         return answer
     }

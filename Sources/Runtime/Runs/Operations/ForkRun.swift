@@ -113,7 +113,7 @@ extension ForkRun: ReplicatedOperation {
                 let archivedAt = archive?.lastStepAt(before: moment) ?? .min
                 let lastStepAt = max(run.lastEffectAt, archivedAt)
                 let startedAt =
-                    source.attempts[origin.step]?.startedAt ?? moment
+                    source.attempts[origin.step]?.startedAt ?? (source.steps[origin.step]?.recordedAt ?? moment)
                     &- (source.steps[origin.step]?.effort.duration ?? 0)
                 let step = max(run.lastOutcomeAt(before: moment), archivedAt)..<moment
                 run.messages?.dropAnswers(after: startedAt, during: step, toAwakeablesAfter: lastStepAt)

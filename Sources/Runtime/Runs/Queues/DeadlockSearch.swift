@@ -40,17 +40,24 @@ struct DeadlockSearch {
 
     /// - Parameter free: the slots that are known to be freed some time.
     private mutating func blocker(of start: RunKey, unless free: inout Set<Slots>) -> RunKey? {
-        var parent: RunKey?
+        var (parent, hasCycle) = (RunKey?.none, false)
         var pending: [(key: RunKey, behind: Slots?)] = [(start, nil)]
         var (seen, seenSlots): (Set<RunKey>, Set<Slots>) = ([], [])
-        while let (key, behind) = pending.popLast() {
-            guard seen.insert(key).inserted else { continue }
+        // A search that ends early has met only blocked runs, so it reports a cycle among them.
+        while budget > 0, let (key, behind) = pending.popLast() {
+            guard seen.insert(key).inserted else {
+                hasCycle = true
+                continue
+            }
             budget -= 10
-            let run = budget > 0 ? state.runs.outline(key) : nil
+            let run = state.runs.outline(key)
             if let gate = run?.gate, run?.isQueued == true, let line = state.queues.lines[gate.queue],
                 let slots = fullSlots(for: gate, in: line), !free.contains(slots)
             {
-                guard seenSlots.insert(slots).inserted else { continue }
+                guard seenSlots.insert(slots).inserted else {
+                    hasCycle = true
+                    continue
+                }
                 for holder in holders(of: line)
                 where slots.key == nil || slots.key == state.gate(of: holder)?.key {
                     pending.append((holder, slots))
@@ -63,7 +70,7 @@ struct DeadlockSearch {
                 return nil
             }
         }
-        return budget > 0 ? parent : nil
+        return budget > 0 || hasCycle ? parent : nil
     }
 
     private func fullSlots(for gate: RunGate, in line: QueueLine) -> Slots? {

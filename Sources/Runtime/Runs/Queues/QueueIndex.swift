@@ -74,8 +74,10 @@ extension Run {
     /// Debounced runs supersede each other if they share this.
     var debounceKey: ByteText {
         guard let gate, gate.debouncedUntil != 0 else { return gate?.key ?? ByteText("") }
-        return ByteText("\(type.name)\0\(gate.key)")
+        return Self.debounceKey(type, gate.key.text)
     }
+
+    static func debounceKey(_ type: WorkflowType, _ key: String) -> ByteText { ByteText("\(type.name)\0\(key)") }
 
     /// When the run's gate has something to do.
     var gateTimer: Int64? {
@@ -158,6 +160,10 @@ package struct QueueLine: Sendable {
     func superseded(of key: ByteText) -> (old: UInt64, new: UInt64)? {
         let found = debounced.elements(after: .first(of: key), limit: 2).filter { $0.key.key == key }
         return found.count == 2 ? (found[0].key.sequence, found[1].key.sequence) : nil
+    }
+
+    func hasDebounced(_ key: ByteText) -> Bool {
+        debounced.elements(after: .first(of: key), limit: 1).first?.key.key == key
     }
 
     private func head(of key: ByteText) -> Turn? {

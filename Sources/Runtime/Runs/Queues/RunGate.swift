@@ -53,6 +53,8 @@ package struct RunGate: Hashable, Sendable {
     var renewals: UInt8 = 0
     /// Whether the grace period starts over when a worker gets the run.
     var awaitsWorker = false
+    /// The end of a delay that the parent's end has interrupted, and that its retry restores.
+    var delayedUntil: Int64 = 0
     /// Not part of the state: only `WorkflowState.visibleRun` sets it.
     var obstacle = Obstacle.turn
 
@@ -61,6 +63,7 @@ package struct RunGate: Hashable, Sendable {
 
     mutating func follow(_ status: WorkflowStatus) {
         if status.isFinished { (phase, dueAt, renewals, awaitsWorker) = (.waiting, 0, 0, false) }
+        if !status.isFinished, delayedUntil != 0 { (phase, dueAt, delayedUntil) = (.delayed, delayedUntil, 0) }
         // A paused or parked run cannot clean up, so its grace period starts over when it can.
         if hasExpired, phase == .expired, status != .running { dueAt = 0 }
     }
@@ -76,7 +79,7 @@ package struct RunGate: Hashable, Sendable {
     var forked: RunGate {
         var gate = self
         (gate.phase, gate.dueAt, gate.isMember, gate.isDebounced, gate.hasRun) = (.waiting, 0, false, false, true)
-        (gate.renewals, gate.awaitsWorker) = (0, false)
+        (gate.renewals, gate.awaitsWorker, gate.delayedUntil) = (0, false, 0)
         return gate
     }
 }
@@ -116,6 +119,7 @@ extension RunGate {
         writer.bool(16, keepsTurn)
         writer.varint(17, UInt64(renewals))
         writer.bool(18, awaitsWorker)
+        writer.signed(19, delayedUntil)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -144,6 +148,7 @@ extension RunGate {
             case 16: keepsTurn = try reader.bool()
             case 17: renewals = UInt8(clamping: try reader.varint())
             case 18: awaitsWorker = try reader.bool()
+            case 19: delayedUntil = try reader.signed()
             default: throw reader.unknownField(in: "the gate of a run")
             }
         }

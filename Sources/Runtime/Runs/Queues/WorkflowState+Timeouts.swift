@@ -1,5 +1,6 @@
 import FlotillaActors
 import FlotillaIO
+import FlotillaRaft
 import FlotillaValues
 
 // The timeout of a run: it is cancelled, gets a grace period in which it can really clean up, and can be retried.
@@ -21,7 +22,6 @@ extension WorkflowState {
             // The grace period counts from now, so a run can clean up after an outage too.
             startGracePeriod(of: key, gate.gracePeriod, context)
             _ = try? control(key.workflowID.text, .cancel, reason: reason, context)
-            changes.timedOut.append(key)
         } else if gate.dueAt == 0 {
             restartGracePeriod(of: key, gate, context)
         } else if runs.read(key, { $0.awaitsWorkerToCleanUp }) == true {
@@ -29,12 +29,27 @@ extension WorkflowState {
         } else if gate.mayRenewGracePeriod, !gate.awaitsWorker, isKeptFromCleanup(key, gate, context) {
             transition(key) { $0.gate?.renewGracePeriod() }
             restartGracePeriod(of: key, gate, context)
+        } else if gate.hasExpired, cutOffHungSteps(of: key, context) {
+            restartGracePeriod(of: key, gate, context)
         } else {
-            // A run that an operator has cancelled loses its cleanup here, and has not been reported yet.
-            if runs.read(key, { $0.isTimedOut }) == false { changes.timedOut.append(key) }
+            changes.timedOut.append(key)
             let note = gate.hasExpired && runs.read(key, { $0.isInCleanup }) == true ? Run.unfinishedSuffix : ""
             _ = try? control(key.workflowID.text, .terminate, reason: reason + note, context)
         }
+    }
+
+    /// Fails the steps that have kept the function from its cleanup for the whole grace period, and replays it.
+    /// - Returns: false if there are none.
+    private mutating func cutOffHungSteps(of key: RunKey, _ context: ApplyContext) -> Bool {
+        guard let (sequence, hung) = runs.read(key, { ($0.sequence, $0.hungSteps) }), !hung.isEmpty else {
+            return false
+        }
+        transition(key) { run in
+            for step in hung { run.cutOff(step, context) }
+            run.endLease()
+        }
+        reassign(sequence, at: context.time)
+        return true
     }
 
     /// A child with the same timeout as its parent is due a moment later, because it has started later.
@@ -97,6 +112,35 @@ extension Run {
         cancellation != nil && (!isStoppedByTimeout || planWithoutCancellation(isCutOff: true).isCompensated)
     }
 
+    /// The steps that the cancellation has let finish. The list is empty if an older owner has encrypted it.
+    private var stepsAtCancellation: Set<StepKey> {
+        steps[.endRequest].flatMap { try? JSONCoding.decode(Set<StepKey>.self, from: $0.value) } ?? []
+    }
+
+    fileprivate var hungSteps: [StepKey] {
+        guard status == .running, !isInCleanup else { return [] }
+        return stepsAtCancellation.filter { outcome(of: RecordKey(.step, $0)) == nil && !isArchived($0) }.sorted()
+    }
+
+    fileprivate mutating func cutOff(_ step: StepKey, _ context: ApplyContext) {
+        let (known, time) = (attempts[step], place(context))
+        var failed = StepAttempts(
+            startedAt: begunAt(of: step) ?? time, failedAt: time, failure: .stepOfCancelledRun,
+            owner: owner ?? NodeID(0),
+            epoch: epoch, effort: StepEffort(attempt: (known?.effort.attempt ?? 0) &+ 1, duration: 0))
+        failed.fingerprint = known?.fingerprint ?? progress[step]?.fingerprint ?? 0
+        attempts.insert(failed, for: step)
+        mark(.cutOff, step, context)
+    }
+
+    /// Such a run ends as terminated, even after its cleanup.
+    var hasCutOffStep: Bool { isStoppedByTimeout && stepsAtCancellation.contains { isMarked(.cutOff, $0) } }
+
+    /// Whether its own function has ended the run.
+    package var hasEndedItself: Bool {
+        status.isEndOfBody || status == .terminated && hasCutOffStep && !hasUnfinishedCleanup
+    }
+
     /// The steps that have failed since the cancellation, and wait for another attempt.
     var failingCleanup: [StepKey] {
         guard let time = steps[.endRequest]?.recordedAt else { return [] }
@@ -128,22 +172,23 @@ extension Run {
     /// How to continue a run as if it had not timed out. Any call after the cancellation may have undone work.
     var planAfterTimeout: RetryPlan? {
         guard isStoppedByTimeout, [.cancelled, .terminated, .failed].contains(status) else { return nil }
-        return planWithoutCancellation(isCutOff: status == .terminated)
+        return planWithoutCancellation(isCutOff: hasUnfinishedCleanup || status == .terminated && !hasCutOffStep)
     }
 
     private func planWithoutCancellation(isCutOff: Bool) -> RetryPlan {
         var plan = RetryPlan()
         guard let position = steps[.endRequest] else { return plan }
         let time = position.recordedAt
-        // The owner has listed the steps that were running. If that list is encrypted, they count as cleanup too.
-        let running = (try? JSONCoding.decode(Set<StepKey>.self, from: position.value)) ?? []
+        let running = stepsAtCancellation
         // Unless one of them has hung, the run was terminated in its cleanup, which may have no record yet.
         plan.isCompensated = isCutOff && running.allSatisfy { outcome(of: RecordKey(.step, $0)) != nil }
         archives?.visit { if $1.lastAt > time { plan.isCompensated = true } }
         // A fork cannot begin after the cancellation.
         if let first = retryPlan?.forkStep, steps[first]?.recordedAt ?? .min < time { plan.forkStep = first }
         steps.visit { key, step in
-            if step.recordedAt > time, !running.contains(key), !InnerKey.isInner(key) { plan.isCompensated = true }
+            if step.recordedAt > time, !running.contains(key), !InnerKey.isInner(key), !isMarked(.sentEarlier, key) {
+                plan.isCompensated = true
+            }
         }
         for (key, failed) in attempts.sorted() where failed.failedAt > time {
             if !running.contains(key) { plan.isCompensated = true }

@@ -52,5 +52,9 @@ package struct FinishedRuns: Sendable {
 }
 
 extension Run {
-    var isRetainedAsFailure: Bool { status == .failed || isTimedOut || hasUnfinishedCleanup }
+    var isRetainedAsFailure: Bool {
+        isFailure || (status == .cancelled || status == .terminated) && relations?.isKeptForParent == true
+    }
+
+    var isFailure: Bool { status == .failed || isTimedOut || hasUnfinishedCleanup }
 }

@@ -29,6 +29,7 @@ extension Run {
             writer.string(12, patch.key.name.text)
             writer.bytesAlways(13, patch.answer)
         }
+        writer.bool(14, relations?.isKeptForParent == true)
     }
 
     mutating func readOutline(from reader: inout ProtobufReader) throws(WireError) {
@@ -61,6 +62,7 @@ extension Run {
             case 12: patch = StepKey(try reader.string(), 0)
             case 13:
                 steps.insert(Step(value: try reader.bytes(), epoch: 0, recordedAt: 0, owner: NodeID(0)), for: patch)
+            case 14: if try reader.bool() { withRelations { $0.isKeptForParent = true } }
             default: throw reader.unknownField(in: "the outline of a run")
             }
         }

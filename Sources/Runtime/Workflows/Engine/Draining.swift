@@ -94,7 +94,7 @@ extension RunExecution {
     /// The node or the worker is stopping, so no further step starts.
     package func noteShutdown() { state.withLock { $0.scheduler.isShuttingDown = true } }
 
-    var isDraining: Bool { state.withLock { $0.lifecycle.isDraining } }
+    package var isDraining: Bool { state.withLock { $0.lifecycle.isDraining } }
     var isShuttingDown: Bool { state.withLock { $0.scheduler.isShuttingDown } }
 
     /// The program may be closing its pools and connections, so a failure during a shutdown is not recorded. The step
@@ -166,11 +166,12 @@ extension RunExecution {
         guard state.withLock({ ($0.lifecycle.isDraining || wasRefused) && !$0.lifecycle.isTerminated }),
             environment.context.featureLevel.agreed >= FeatureLevel.release3
         else { return }
+        environment.context.tools.get(RetryingRuns.self)?.forget(key.workflowID.text)
         // A refusal means that the run has ended or has another owner already.
         _ = try? await environment.proposeUntilAnswered(release, ownerEpoch: epoch)
     }
 
-    /// Gives up a run that was moved before this execution began.
+    /// Gives up a run whose function has not begun here.
     func releaseUnstarted() async {
         _ = try? await environment.proposeUntilAnswered(
             .releaseRun(address, interruptedAt: recorded.interruptedAt), ownerEpoch: epoch)

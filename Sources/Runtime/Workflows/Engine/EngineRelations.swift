@@ -12,10 +12,13 @@ extension WorkflowEngine {
     }
 
     package func closeChild(
-        _ id: String, of parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool, sparesCleanup: Bool
+        _ id: String, of parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool, sparesCleanup: Bool,
+        mayBeRetried: Bool
     ) async throws {
         try await proposing(
-            .closeChild(workflowID: id, parent: parent, policy, hasTimedOut: hasTimedOut, sparesCleanup: sparesCleanup))
+            .closeChild(
+                workflowID: id, parent: parent, policy, hasTimedOut: hasTimedOut, sparesCleanup: sparesCleanup,
+                mayBeRetried: mayBeRetried))
         guard sparesCleanup, policy == .terminate, let run = try? await recordedRun(RunKey(defaultNamespace, id)),
             run.relations?.parent?.runID == parent, !run.status.isFinished
         else { return }

@@ -142,7 +142,9 @@ extension WorkflowEngine {
         start.trace = request.start.trace
         try addOptions(of: request.start, to: &start)
         setLimits(of: &start)
-        let result = try await admitting(input.count + (start.signal?.value.count ?? 0)) { [environment, start] in
+        // A bulk operation is how an operator relieves an overloaded fleet.
+        let bytes = InternalID.isBulkOperation(id) ? nil : input.count + (start.signal?.value.count ?? 0)
+        let result = try await admitting(bytes) { [environment, start] in
             if let turn = environment.context.turn(for: request.start) { try await environment.context.wait(for: turn) }
             do {
                 let result = try environment.result(
@@ -320,8 +322,9 @@ extension WorkflowEngine {
     }
 
     /// The same for what a client brings, if there is room for it.
-    package func admitting<Result>(_ bytes: Int, _ body: () async throws -> Result) async throws -> Result {
-        try await environment.context.gate.admit(bytes) { try await namingErrors(body) }
+    package func admitting<Result>(_ bytes: Int?, _ body: () async throws -> Result) async throws -> Result {
+        guard let bytes else { return try await namingErrors(body) }
+        return try await environment.context.gate.admit(bytes) { try await namingErrors(body) }
     }
 
     /// Turns what the layers below throw into this module's error.

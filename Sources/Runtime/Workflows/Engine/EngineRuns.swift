@@ -14,6 +14,7 @@ extension WorkflowEngine: WorkflowObserver {
         let replica = machine.state
         if changes.hold || changes.everything { followHold(of: replica) }
         noteInterruptions(by: changes, in: replica)
+        for key in changes.stopped { environment.context.tools.get(RetryingRuns.self)?.forget(key.workflowID.text) }
         let isRegistered = isRegistered(in: replica)
         var stops: [(Promise<RunExecution.Stop>, RunExecution.Stop)] = []
         var cancels: [EngineState.Running] = []
@@ -136,7 +137,10 @@ extension WorkflowEngine: WorkflowObserver {
         }
         for key in changes.timedOut {
             guard let run = group.runs[key], run.isTimedOut || run.status == .terminated else { continue }
-            let detail = run.isTimedOut ? "; see --status timed-out" : " during its cleanup, and was terminated"
+            let detail =
+                run.hasUnfinishedCleanup
+                ? " during its cleanup, and was terminated; 'flotilla workflow resume' continues it"
+                : "; see --status timed-out"
             let failure = WorkflowFailure(WorkflowError(.timedOut, "the run has timed out" + detail))
             tools.get(FailedRuns.self)?.note(key.workflowID.text, type: run.type.name, failure)
         }
@@ -291,7 +295,7 @@ extension WorkflowEngine: WorkflowObserver {
         guard (try? await environment.loop.sleep(for: .seconds(1))) != nil,
             environment.context.featureLevel.agreed >= FeatureLevel.release4
         else { return }
-        _ = try? await environment.proposeUntilAnswered(execution.release, ownerEpoch: execution.epoch)
+        await execution.releaseUnstarted()
     }
 
     /// The run's record, if it is still this node's in this epoch. From then on the execution hears of what is

@@ -33,7 +33,7 @@ package struct EngineState {
 
         /// Whether the run has the end that this body waits to hear of, so that the body needs no stopping.
         func hasEndedItself(_ run: Run) -> Bool {
-            run.epoch == epoch && run.status.isEndOfBody && execution?.isFinishing == true
+            run.epoch == epoch && run.hasEndedItself && execution?.isFinishing == true
         }
     }
 

@@ -6,7 +6,7 @@ import FlotillaValues
 // pending there, and `CancellationObservers` knows which tasks have observed it.
 
 extension RunExecution {
-    static let cancelled = WorkflowError(.cancelled, "the workflow was cancelled; clean up and rethrow this error")
+    static let cancelled = WorkflowError.runCancelled
 
     /// Whether the function has observed the run's cancellation.
     package var isCancelled: Bool { state.withLock { $0.scheduler.cancellation.isObserved } }

@@ -60,7 +60,7 @@ extension RunExecution {
         return await Task { [environment] in
             let hasEnded = try? await environment.withMachine { machine in
                 machine.state.runs[key].map { run in
-                    run.epoch == epoch && run.status.isEndOfBody
+                    run.epoch == epoch && run.hasEndedItself
                 }
             }
             return (hasEnded ?? nil) ?? false

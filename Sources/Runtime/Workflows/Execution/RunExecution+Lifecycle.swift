@@ -1,7 +1,7 @@
 import FlotillaActors
 import FlotillaIO
 import FlotillaRuns
-import FlotillaValues
+package import FlotillaValues
 
 // How an execution stops, and what its function gets if it makes calls after that.
 
@@ -12,8 +12,13 @@ extension RunExecution {
     package var isTerminated: Bool { state.withLock { $0.lifecycle.isTerminated } }
     package var hasRunningSteps: Bool { state.withLock { $0.scheduler.hasStepsToFinish } }
 
-    /// Whether the execution was drained, and left no step running.
-    package var hasStoppedInOrder: Bool { state.withLock { $0.lifecycle.hasStoppedInOrder } }
+    /// Whether the execution was drained or has paused itself, and left no step running.
+    package var hasStoppedInOrder: Bool {
+        state.withLock { $0.lifecycle.hasStoppedInOrder && $0.lifecycle.assignedTasks.isEmpty }
+    }
+
+    /// A task counts as running only from here on. Call this before its assignment is recorded.
+    package func noteAssignment(of task: StepKey) { state.withLock { _ = $0.lifecycle.assignedTasks.insert(task) } }
 
     /// The same has happened on the worker that ran the function.
     package func noteStopInOrder() { state.withLock { $0.lifecycle.hasStoppedInOrder = true } }
@@ -21,8 +26,10 @@ extension RunExecution {
     /// From here on, the execution records nothing and delivers nothing.
     package func end(isTerminated: Bool) {
         let (waiters, handlers) = state.withLock { state in
-            if !state.isOver, state.lifecycle.isDraining, state.lifecycle.isFunctionHere {
-                state.lifecycle.hasStoppedInOrder = !state.scheduler.hasRunningStep
+            if !state.isOver, state.lifecycle.isDraining || state.lifecycle.mismatch != nil,
+                state.lifecycle.isFunctionHere
+            {
+                state.lifecycle.hasStoppedInOrder = !state.scheduler.hasRunningStepBesidesTasks
             }
             let handlers = state.lifecycle.end(isTerminated: isTerminated)
             // Both may retain the execution.

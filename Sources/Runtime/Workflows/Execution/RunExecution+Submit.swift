@@ -37,11 +37,18 @@ extension RunExecution {
         _ done: (@Sendable (OperationResult) -> Void)?
     ) {
         forward(operation) { [self] result in
-            state.withLock { $0.eviction.closeCommand() }
+            let hasTasks = state.withLock { state in
+                state.eviction.closeCommand()
+                return !state.lifecycle.assignedTasks.isEmpty
+            }
             switch result {
             case .success(let result):
-                if case .finishRun(let finish) = operation, !result.hasMore {
-                    reportEnd(finish.result, result.unreceivedCount)
+                switch operation {
+                case .finishRun(let finish) where !result.hasMore: reportEnd(finish.result, result.unreceivedCount)
+                case .recordStep(let record) where hasTasks || record.effort.attempt > 1:
+                    noteAttempt(at: record.step, nil)
+                case .recordFailure(let record): noteAttempt(at: record.step, record.failed)
+                default: break
                 }
                 done?(result)
             case .failure(let error): refused?(stopping(error))
@@ -49,9 +56,24 @@ extension RunExecution {
         }
     }
 
+    private func noteAttempt(at step: StepKey, _ failed: StepFailure?) {
+        state.withLock { _ = $0.lifecycle.assignedTasks.remove(step) }
+        let id = key.workflowID.text
+        // The receivers of jobs have metrics of their own.
+        guard let runs = environment.context.tools.get(RetryingRuns.self), !id.hasPrefix(InternalID.jobPrefix) else {
+            return
+        }
+        guard let failed, let delay = failed.delay else { return runs.forget(id, call: "step \(step)") }
+        guard failed.effort.attempt >= 3 else { return }
+        runs.note(
+            id, type: recorded.type.name, call: "step \(step)", error: "\(failed.failure)",
+            interval: .nanoseconds(delay) + .nanoseconds(failed.effort.duration) * 2)
+    }
+
     private func reportEnd(_ result: RunResult, _ unreceivedCount: UInt64) {
         let (id, type, tools) = (key.workflowID.text, recorded.type.name, environment.context.tools)
         if case .failure(let failure) = result { tools.get(FailedRuns.self)?.note(id, type: type, failure) }
+        if case .success = result {} else { tools.get(RetryingRuns.self)?.forget(id) }
         if unreceivedCount > 0 { tools.get(UnreceivedMessages.self)?.note(unreceivedCount, id, type: type) }
     }
 

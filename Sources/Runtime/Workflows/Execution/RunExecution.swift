@@ -72,7 +72,7 @@ package final class RunExecution: Sendable {
         executionName = recorded.execution == 1 ? "\(recorded.runID)" : "\(recorded.runID).\(recorded.execution)"
         var cancellation = CancellationState()
         if let position = recorded.steps[StepKey.endRequest] {
-            // If this is unreadable, so is every earlier record, and the first of those stops the execution.
+            // Only older owners have encrypted it. Without their key, an earlier record stops the execution.
             cancellation.record(try? environment.codec.decode(position.value), at: position.recordedAt)
         } else if cancel.isMade {
             cancellation.request()

@@ -50,4 +50,39 @@ struct BulkFamilyTests {
         }
         #expect(effects.withLock { $0 } == ["pay"])
     }
+
+    @Test("a second cancellation spares the children that clean up after the first")
+    func cleanup() async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            _ = try? await context.receive(QueueSamples.go)
+            return try await context.child(QueueSamples.held, id: "refund", input: 0).result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order, QueueSamples.held]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "p", input: 0)
+            for refused in [[], ["refund"]] {
+                await simulation.advance(by: .seconds(2))
+                let request = BulkRequest(.cancel, WorkflowFilter())
+                #expect(try await node.bulk.wait(for: node.bulk.start(request).id).failures.map(\.id) == refused)
+            }
+            #expect(try await node.describe("refund").info.status == .running)
+        }
+    }
+
+    @Test("a child whose parent has taken a fallback is retried only if the filter names its type")
+    func fallback() async throws {
+        let payment = Workflow<Int, Int>("payment", version: 1) { _, _ in throw QueueSamples.Refusal() }
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            (try? await context.child(payment, id: "c", input: 0).result()) ?? 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order, payment]) { simulation in
+            let node = try simulation.node(1)
+            _ = try await node.start(order, id: "p", input: 0).result()
+            for type in [nil, "payment"] {
+                await simulation.advance(by: .seconds(1))
+                let request = BulkRequest(.retry, WorkflowFilter(type: type))
+                #expect(try await node.bulk.wait(for: node.bulk.start(request).id).done == (type == nil ? 0 : 1))
+            }
+        }
+    }
 }

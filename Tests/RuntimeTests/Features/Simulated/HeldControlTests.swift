@@ -28,6 +28,37 @@ struct HeldControlTests {
         }
     }
 
+    @Test("a cancelled run starts no step after bad code has paused it")
+    func mismatch() async throws {
+        let (effects, isBad) = (Notes(), Lock(false))
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            if isBad.withLock({ $0 }) {
+                _ = try await context.step("quote") { _ in "7" }
+            } else {
+                _ = try await context.step("quote") { _ in 7 }
+            }
+            _ = try await context.receive(Samples.go)
+            try await context.step("charge") { _ in effects.add("charge") }
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "r", input: 0)
+            await simulation.advance(by: .seconds(2))
+            try await simulation.hold()
+            isBad.withLock { $0 = true }
+            try await node.signal("r", Samples.go, 1)
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(3))
+            try #require(try await node.describe("r").info.status == .paused)
+            isBad.withLock { $0 = false }
+            for action in [WorkflowAction.cancel, .resume] { try await node.control("r", action) }
+            await simulation.advance(by: .seconds(3))
+            #expect(try await node.describe("r").info.status == .cancelled)
+        }
+        #expect(effects.lines.isEmpty)
+    }
+
     @Test("a schedule answers commands during a hold, and fires only after it", arguments: [5, 3_600])
     func schedule(seconds: Int) async throws {
         try await Samples.run(nodes: 3) { simulation, node in

@@ -427,4 +427,16 @@ extension Node {
     fileprivate func problemCodes() async throws -> [FleetProblem.Code] {
         try await facts(maxAge: .zero).problems.map(\.code)
     }
+
+    @Test("a debounced start supersedes another one at an admission limit")
+    func debounceAtLimit() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.admission.workflows = 1 }
+        try await withSimulation(seed: 1, nodes: 1, workflows: QueueSamples.all, configure: configure) { simulation in
+            let node = try simulation.node(1)
+            try await node.setQueue("q", .init())
+            let options = StartOptions(queue: "q", debounce: .seconds(9))
+            for id in ["a", "b"] { try await node.start(QueueSamples.held, id: id, input: 0, options: options) }
+            #expect(try await node.describe("a").info.status == .cancelled)
+        }
+    }
 }

@@ -50,6 +50,17 @@ struct NodeFactsTests {
         }
     }
 
+    @Test("a task that no worker of its queue offers is a problem")
+    func unofferedTask() async throws {
+        try await withSimulation(seed: 1, workflows: [Self.rendering]) { simulation in
+            try await simulation.untilHealthy()
+            _ = try await simulation.submit(Self.rendering, id: "renders", input: 0)
+            let worker = TaskWorker(id: "w", queue: "gpu", tasks: ["draw"], slots: 1)
+            _ = try await simulation.node(3).forWorkers.tasks(for: worker, wait: .seconds(3))
+            #expect(try await simulation.problems(on: 1) == ["queue_without_workers gpu"])
+        }
+    }
+
     @Test("runs whose version has left with its node are reported as parked")
     func parked() async throws {
         try await withSimulation(seed: 1, nodes: 2, workflows: []) { simulation in

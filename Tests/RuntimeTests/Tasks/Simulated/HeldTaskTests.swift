@@ -44,9 +44,11 @@ struct HeldTaskTests {
         }
     }
 
-    @Test("a hold names a run whose task is still running", arguments: [false, true])
+    @Test("a hold names a run whose task is still running, and none whose task only waits", arguments: [false, true])
     func named(onWorker: Bool) async throws {
         try await withTask(onWorker: onWorker) { simulation, node, _ in
+            _ = try await simulation.submit(order, id: "waits", input: 0)
+            await simulation.advance(by: .seconds(3))
             try await node.holdFleet()
             await simulation.advance(by: .seconds(3))
             #expect(try await node.holdStatus().interruptedRuns == ["r"])
@@ -162,5 +164,48 @@ struct HeldTaskTests {
             _ = try await simulation.untilFinished("r")
         }
         #expect(effects.lines == ["ship 9"])
+    }
+
+    @Test("a task can be given back during a hold", arguments: [false, true])
+    func givenBack(onWorker: Bool) async throws {
+        try await withTask(onWorker: onWorker) { simulation, node, token in
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(3))
+            try await node.forWorkers.finishTask(token, nil)
+            try await node.resumeFleet()
+            try await simulation.finish(simulation.take("a").token, .json("9"))
+            _ = try await simulation.untilFinished("r")
+        }
+        #expect(effects.lines == ["ship 9"])
+    }
+
+    @Test("the task of a paused run keeps its slot until it ends", arguments: [false, true])
+    func slot(onWorker: Bool) async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            try await context.task("a", input: 0, queue: "q")
+        }
+        try await withSimulation(seed: 1, nodes: 3, workflows: onWorker ? [] : [order]) { simulation in
+            try await simulation.untilFormed()
+            try await SimulatedBodyWorkers().run(onWorker ? ["v"] : [], [order], in: simulation) {
+                let (node, worker) = (try simulation.node(1), TaskWorker(id: "w", queue: "q", tasks: ["a"], slots: 1))
+                func take() async throws -> TaskToken? {
+                    try await node.forWorkers.tasks(for: worker, wait: .seconds(3)).first.flatMap {
+                        TaskToken($0.token)
+                    }
+                }
+                try await node.forWorkers.limitQueue("q", QueueLimits(concurrency: 1))
+                await simulation.advance(by: .seconds(15))
+                _ = try await simulation.submit(order, id: "first", input: 0)
+                let token = try #require(try await take())
+                _ = try await simulation.submit(order, id: "second", input: 0)
+                try await node.control("first", .pause)
+                for _ in 0..<5 {
+                    #expect(try await take() == nil)
+                    try await simulation.beat(token)
+                }
+                try await simulation.finish(token, .json("7"))
+                #expect(try await take() != nil)
+            }
+        }
     }
 }

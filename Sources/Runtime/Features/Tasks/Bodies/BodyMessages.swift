@@ -141,7 +141,8 @@ enum BodyEnd: Codable, Sendable {
     /// - Parameter changes: of how many changes of the run it had heard.
     case rests(until: Int64?, changes: Int, isDisturbed: Bool)
     /// The worker's code or keys do not fit the record.
-    case mismatch(reason: String)
+    /// - Parameter isInOrder: whether no step was running.
+    case mismatch(reason: String, isInOrder: Bool? = nil)
     case answered(query: BodyNews.Answer)
     case released
     /// From `FeatureLevel.release4` on: released with no step running.

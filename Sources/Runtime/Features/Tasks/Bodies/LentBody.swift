@@ -176,8 +176,14 @@ final class LentBody: RemoteExecution {
                 tasks.refer(key)
                 return .some(nil)
             // Another owner knows nothing of this, and refers the run again if it has to.
-            case .mismatch where hasNewerBuild: tasks.refer(key)
-            case .mismatch(let reason):
+            case .mismatch(_, let isInOrder) where hasNewerBuild:
+                tasks.refer(key)
+                guard isInOrder == true else { break }
+                execution.noteStopInOrder()
+                _ = try await execution.propose(execution.release)
+                return nil
+            case .mismatch(let reason, let isInOrder):
+                if isInOrder == true { execution.noteStopInOrder() }
                 execution.note(mismatch: reason.cut(WorkflowLimits.reasonBytesMax - 16))
                 return nil
             case .lost where link.hasHadContact: try await reportDeath(epoch: run.epoch)

@@ -150,7 +150,9 @@ struct BorrowedBody: Sendable {
         let unreadable = execution.unreadable.map {
             "its worker cannot read its record (\($0.message)); give workers the nodes' --payload-keys, then resume the run"
         }
-        if let reason = execution.mismatch ?? unreadable { return .mismatch(reason: reason) }
+        if let reason = execution.mismatch ?? unreadable {
+            return .mismatch(reason: reason, isInOrder: execution.hasStoppedInOrder)
+        }
         let level = execution.environment.context.featureLevel.agreed
         return execution.hasStoppedInOrder && level >= FeatureLevel.release4 ? .releasedInOrder : .released
     }

@@ -12,16 +12,18 @@ extension RelationOperation {
         var hasTimedOut: Bool
         /// Whether a cancelled child may finish. From `FeatureLevel.release4` on.
         var sparesCleanup: Bool
+        /// Whether an operator can reopen the parent. From `FeatureLevel.release4` on.
+        var mayBeRetried: Bool
     }
 
     package static func closeChild(
         workflowID: String, parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool = false,
-        sparesCleanup: Bool = false
+        sparesCleanup: Bool = false, mayBeRetried: Bool = false
     ) -> RelationOperation {
         .closeChild(
             CloseChild(
                 workflowID: workflowID, parent: parent, policy: policy, hasTimedOut: hasTimedOut,
-                sparesCleanup: sparesCleanup))
+                sparesCleanup: sparesCleanup, mayBeRetried: mayBeRetried))
     }
 }
 
@@ -34,6 +36,7 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         writer.varint(3, UInt64(policy.rawValue))
         writer.bool(11, hasTimedOut)
         writer.bool(12, sparesCleanup)
+        writer.bool(13, mayBeRetried)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -43,7 +46,7 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         }
         self.init(
             workflowID: fields.address.workflowID, parent: fields.address.runID, policy: policy,
-            hasTimedOut: fields.hasTimedOut, sparesCleanup: fields.sparesCleanup)
+            hasTimedOut: fields.hasTimedOut, sparesCleanup: fields.sparesCleanup, mayBeRetried: fields.mayBeRetried)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -72,6 +75,12 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         if policy != .abandon, run.cancellation == nil, context.featureLevel >= FeatureLevel.release3 {
             state.update(key) { $0.withRelations { $0.isClosedByParent = true } }
         }
+        if context.featureLevel >= FeatureLevel.release4, policy != .abandon, let gate = run.gate,
+            gate.phase == .delayed, !gate.hasRun
+        {
+            state.update(key) { $0.gate?.delayedUntil = gate.dueAt }
+        }
+        if mayBeRetried { state.update(key) { $0.relations?.isKeptForParent = true } }
         switch policy {
         case .abandon: return OperationResult(wasDone: true)
         case .cancel: return try state.control(workflowID, .cancel, reason: reason, context)

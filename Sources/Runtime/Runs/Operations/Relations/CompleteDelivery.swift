@@ -51,10 +51,13 @@ extension RelationOperation.CompleteDelivery: ReplicatedOperation {
             // A run that failed may be tried again: then it would send once more what has no answer.
             let mayAsk =
                 !run.status.isFinished || (run.status == .failed && !mutated(.forgetsAnswersOfFailedRuns))
-                || run.relations?.isClosedByParent == true || run.hasUnfinishedCleanup
+                || run.relations?.isClosedByParent == true || run.hasUnfinishedCleanup || run.isStoppedByTimeout
             guard mayAsk, let value else { return }
             run.record(value, as: step, context)
             if message.fingerprint != 0 { run.steps.update(step) { $0.fingerprint = message.fingerprint } }
+            if run.isStoppedByTimeout, message.createdAt < run.cancellation?.requestedAt ?? .min {
+                run.mark(.sentEarlier, step, context)
+            }
             answered = step
         }
         if let answered {

@@ -55,6 +55,7 @@ struct RelationFields {
     private(set) var isFailure = false
     private(set) var hasTimedOut = false
     private(set) var sparesCleanup = false
+    private(set) var mayBeRetried = false
     private(set) var child = StepKey("", 0)
     private(set) var parent: RunRelations.Parent?
 
@@ -81,6 +82,7 @@ struct RelationFields {
                 parent = try RunRelations.Parent(from: &inner)
             case 11: hasTimedOut = try reader.bool()
             case 12: sparesCleanup = try reader.bool()
+            case 13: mayBeRetried = try reader.bool()
             default: throw reader.unknownField(in: "\(operation)")
             }
         }

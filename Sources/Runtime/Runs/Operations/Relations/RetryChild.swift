@@ -48,6 +48,7 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
             run.withRelations { ($0.parent, $0.isClosedByParent) = (parent, false) }
             run.steps.remove(ReplayMarker.spared.key)
         }
+        if run.relations?.isKeptForParent == true { state.transition(key) { $0.relations?.isKeptForParent = false } }
         switch run.status {
         case .running, .parked, .paused, .continued: break
         case .failed where run.planForRetry?.isCompensated != true: try state.retry(key, context)

@@ -39,7 +39,11 @@ extension RunExecution {
             }
         }
         let reply = try await schedule(record, .wait, watcher: PendingCall.Watcher(check: look)) { [self] in
-            wait(record, until: deadline) { find(.time) }
+            wait(record, until: deadline) { [self] in
+                // An overdue deadline must not overtake what was stored before this execution.
+                look(recorded)
+                find(.time)
+            }
             inspect(about: child, look)
         }
         switch reply {

@@ -128,7 +128,9 @@ extension RunExecution {
             let error = error(of: failed, at: step, call, thrown)
             if isCancelled, isCancellation(error), !scope.isShielded { noteObservation() }
             noteFailure(error, of: step, failed.failure)
-            if failed.failure != .stepOfCancelledRun || failed.effort.attempt > 1 { call.didFail?() }
+            if failed.failure != .stepOfCancelledRun || failed.effort.attempt > 1 || recorded.isMarked(.cutOff, step) {
+                call.didFail?()
+            }
             throw error
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
@@ -156,6 +158,7 @@ extension RunExecution {
             call.undoCause != nil && followsRelease4 && recorded.begunAt(of: step) == nil
             && recorded.attempts[step] == nil
         traits.hasResult = call.hasResult?(step) == true
+        traits.isTask = call.hasResult != nil
         guard recorded.interruptedAt != 0, !Task.isCancelled else { return traits }
         let tried = recorded.attempts[step]
         traits.wasInDoubt = tried != nil && recorded.steps[ReplayMarker(.inDoubt, RecordKey(.step, step)).key] != nil

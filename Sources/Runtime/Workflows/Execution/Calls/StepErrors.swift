@@ -9,8 +9,6 @@ extension WorkflowFailure {
     /// Of an at-most-once step whose task was cancelled while it ran, so that its outcome is unknown.
     static let interruptedStep = WorkflowFailure(
         type: "CancellationError", message: "the task of the step was cancelled while it ran")
-    /// Of a step that would have made another attempt if its run had not been cancelled.
-    static let stepOfCancelledRun = WorkflowFailure(RunExecution.cancelled)
 }
 
 extension WorkflowError {

@@ -70,10 +70,10 @@ extension RunExecution {
     package func pauseForMismatch() async {
         guard let mismatch else { return }
         environment.logger.log(.error, "run \(key) stops: \(mismatch)", metadata)
-        let pause = WorkflowOperation.controlRun(
-            workflowID: key.workflowID.text, .pause, reason: mismatch)
+        var pause = WorkflowOperation.ControlRun(workflowID: key.workflowID.text, action: .pause, reason: mismatch)
+        pause.isInOrder = hasStoppedInOrder && environment.context.featureLevel.agreed >= FeatureLevel.release4
         do {
-            _ = try await environment.proposeUntilAnswered(pause, ownerEpoch: epoch)
+            _ = try await environment.proposeUntilAnswered(.controlRun(pause), ownerEpoch: epoch)
         } catch {
             // It has another owner, or will have one, who meets the same or has other code.
             environment.logger.log(.info, "run \(key) was not paused: \(error)", metadata)

@@ -356,6 +356,10 @@ extension ReplayScheduler {
         return found
     }
 
+    var hasRunningStepBesidesTasks: Bool {
+        calls.members.contains { $0.value.isRunningStep && !$0.value.traits.isTask }
+    }
+
     mutating func exemptFromSweeps(_ step: RecordKey) { calls.update(step) { $0.sweeps = 2 } }
 
     /// Returns the steps that were running at the previous call too, each once, and whether others may follow.

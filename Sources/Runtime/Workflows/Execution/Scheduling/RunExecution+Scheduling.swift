@@ -292,7 +292,9 @@ extension RunExecution: RunExecutorHost {
 
     private func recordCancellation(_ position: some Encodable, at time: Int64? = nil) {
         do {
-            let value = try environment.codec.encode(JSONCoding.encode(position))
+            // The state machine reads this list at a timeout. The names of steps are never encrypted.
+            let json = try JSONCoding.encode(position)
+            let value = followsRelease4 ? json : try environment.codec.encode(json)
             submit(.recordStep(address, StepKey.endRequest, value: value, at: time))
         } catch {
             environment.logger.log(.error, "the end of run \(key) cannot be recorded: \(error)", metadata)
