@@ -62,6 +62,9 @@ struct ServiceReleaseTests {
             try world.pass(steps: 5)
             #expect(world.versions("a") == Array(repeating: 1, count: instances))
             #expect(world.planner?.troubles["a"]?.contains("have not registered a version 10") == true)
+            world.lose(try #require(world.ready("a").first).node)
+            try world.pass(steps: 5)
+            #expect(world.versions("a") == Array(repeating: 1, count: instances))
         }
     }
 
@@ -285,5 +288,18 @@ struct ServiceReleaseTests {
             try world.pass(steps: version == 3 ? 30 : 2)
         }
         #expect(world.versions("a") == [1, 1, 1, 1])
+    }
+
+    @Test("a canary starts no second copy of a version that was a singleton")
+    func canaryOfSingleton() throws {
+        var world = try World(nodes: 3)
+        try world.want(spec(1, 1))
+        try world.pass(steps: 3)
+        try world.want(spec(2, 3, .canary))
+        for _ in 0..<30 {
+            try world.pass()
+            #expect(world.versions("a").count { $0 == 1 } <= 1)
+        }
+        #expect(world.versions("a") == [2, 2, 2])
     }
 }

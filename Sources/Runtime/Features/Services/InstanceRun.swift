@@ -188,11 +188,14 @@ final class InstanceRun: Sendable {
             }
             while let event = await group.next() {
                 if case .ready = event { continue }
+                let lateness = "it was not ready within \(DurationText.text(spec.timeouts.start))"
+                // A function that ignores its cancellation would otherwise never be reported.
+                if case .late = event { report(.starting, starts: starts, lateness) }
                 group.cancelAll()
                 await group.waitForAll()
                 return switch event {
                 case .ended(let trouble): trouble
-                case .late: "it was not ready within \(DurationText.text(spec.timeouts.start))"
+                case .late: lateness
                 case .ready, .leaseLost: nil
                 }
             }

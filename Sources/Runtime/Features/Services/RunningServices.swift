@@ -143,7 +143,7 @@ extension RunningServices: ServiceOperations {
             try await core.hosted.group(ManagementState.group).barrier()
             // A repeated command would return to the version that is being rolled back.
             let release = router.directory.read { $0.services.releases[name] }
-            if release?.cause == .rollback, release?.isDone == false {
+            if let release, release.cause == .rollback, !release.isDone, release.former ?? .max > release.revision {
                 throw NodeError(
                     .refused, "\(name) is already being rolled back; apply a blueprint to choose another version")
             }

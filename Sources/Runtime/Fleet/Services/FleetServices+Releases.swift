@@ -20,6 +20,8 @@ extension FleetServices {
             release.turn(to: known.max() ?? lastRevision, spec, .change, time: time)
         } else if isRollback {
             release.turn(to: known.max() ?? lastRevision, spec, .rollback, time: time)
+            // A further rollback must not bring back a part of the rejected blueprint.
+            if level >= FeatureLevel.release4 { release.former = nil }
         } else if !release.isDone, let former = release.former, known.contains(former) {
             release.turn(to: former, spec, .rollback, time: time)
         } else {

@@ -109,7 +109,7 @@ extension ServicePlanner {
         let missing = [ServiceInstance?](repeating: nil, count: spec.instances - staying.count - failed.count)
         let due: [ServiceInstance?] = failed.filter { isDue($0) }
         for replaced in due + missing {
-            guard place(release, revision: revision, replacing: replaced) else { break }
+            guard placeMissing(release, revision: revision, replacing: replaced) else { break }
             // The first one may be the canary.
             if changes.count == count + 1, let first = draft[draft.lastInstance] {
                 revision = revisionToPlace(release, among: staying + [first])

@@ -58,6 +58,22 @@ extension ServicePlanner {
             ? former : release.revision
     }
 
+    /// False during a rollout of a version that no node has.
+    func isOffered(_ release: ServiceRelease) -> Bool {
+        !release.isWatched || draft.offers.values.contains { $0.canRun(release.wanted) }
+    }
+
+    /// Places a missing instance. It gets the former version while no node offers the new one.
+    mutating func placeMissing(
+        _ release: ServiceRelease, revision: UInt64, lease: Duration? = nil, replacing replaced: ServiceInstance?
+    ) -> Bool {
+        var revision = revision
+        if !isOffered(release), let former = release.former { revision = former }
+        // A version that was a singleton must not run without its lease.
+        if revision != release.revision, lease == nil, release.specs[revision]?.isSingle == true { return false }
+        return place(release, revision: revision, lease: lease, replacing: replaced)
+    }
+
     /// Whether an instance counts: a new one of a release has been ready for as long as it is watched, where there is
     /// something to go back to.
     mutating func isProven(_ instance: ServiceInstance, _ release: ServiceRelease) -> Bool {

@@ -24,6 +24,10 @@ extension ServicePlanner {
             troubles[spec.name] = "\(kept.node) is lost, and may run it until its lease has ended"
         } else if let reason = reasonToMove(kept, release) {
             // Where nothing could take its place it goes on.
+            if release.isDone || release.cause != .rollback, let wait = awaited(by: spec) {
+                troubles[spec.name] = "\(reason), and \(wait)"
+                return
+            }
             let next = release.spec(running: revisionToPlace(release, among: []))
             if hasPlace(for: next, without: kept, because: reason) { stop(kept, reason) }
         } else if kept.phase == .starting {
@@ -44,7 +48,7 @@ extension ServicePlanner {
             troubles[release.wanted.name] = reason
             return
         }
-        place(
+        _ = placeMissing(
             release, revision: revisionToPlace(release, among: []), lease: observation.failureTimeout, replacing: failed
         )
     }

@@ -165,6 +165,7 @@ package struct ServicePlanner {
         let placed = revisionToPlace(release, among: instances.filter(\.isLiving))
         instances.removeAll { instance in
             instance.phase == .failed && instance.revision != release.revision && instance.revision != placed
+                && isOffered(release)
                 && emit(.forget(instance: instance.number))
         }
         if release.wanted.isSingle { settleSingle(release, instances) } else { settleMany(release, instances) }
