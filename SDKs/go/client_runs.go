@@ -179,7 +179,7 @@ type Filter struct {
 	Status, Type, IDPrefix     string
 	Attributes                 map[string]string
 	StartedFrom, StartedBefore time.Time
-	// Internal includes the runs behind objects, schedules and jobs.
+	// Internal includes the runs behind schedules, jobs and bulk operations.
 	Internal bool
 	// Version is that of the workflow, and Build the one that runs are pinned to.
 	Version int

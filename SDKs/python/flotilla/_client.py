@@ -66,7 +66,7 @@ class RunFilter(TypedDict, total=False):
     attributes_from: Mapping[str, str]
     #: The values that attributes must be below, compared in the same way.
     attributes_before: Mapping[str, str]
-    #: Whether to include the runs behind objects, schedules and jobs.
+    #: Whether to include the runs behind schedules, jobs and bulk operations.
     internal: bool
 
 

@@ -14,7 +14,12 @@ enum FleetCommands {
     ) { options in
         let (client, progress) = (APIClient(options), Progress())
         var status = try APIClient.parse(try client.send("POST", "/v1/fleet/hold").body)
-        while !options.has("no-wait"), let busy = nodes(status["busyNodes"]) {
+        // A busy node may miss an answer.
+        var misses = 0
+        while !options.has("no-wait"),
+            let busy = nodes(status["busyNodes"]) ?? (misses < 5 ? nodes(status["unreachableNodes"]) : nil)
+        {
+            misses = nodes(status["busyNodes"]) == nil ? misses + 1 : 0
             progress.update("Waiting for running steps and services on node \(busy)")
             try await Task.sleep(for: .milliseconds(200))
             status = try client.get("/v1/fleet/hold")
@@ -29,7 +34,9 @@ enum FleetCommands {
                 "On a worker, a step that ignores cancellation may still be running. Kill the worker to end it.")
         }
         guard let unreachable = nodes(status["unreachableNodes"]) else { return }
-        progress.line("Node \(unreachable) did not answer, and stops as soon as it learns of the hold.")
+        progress.line(
+            "Node \(unreachable) did not answer, and stops as soon as it learns of the hold. Its steps may be cut off too."
+        )
     }
 
     private static func nodes(_ list: JSONValue?) -> String? {

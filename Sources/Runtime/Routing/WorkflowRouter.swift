@@ -150,8 +150,10 @@ package struct WorkflowRouter: Sendable {
 
     /// Asks this node's replica of a group, or its members one after the other until one answers.
     private func ask(_ request: any RunRequest, in group: GroupID) async throws -> RunAttempt<AnyReply> {
+        // A bulk action checks its run again, so another member can take it.
+        let triesOthers = type(of: request).isRepeatable || request is ActOnRun
         func isUnreadable(_ attempt: RunAttempt<AnyReply>) -> Bool {
-            guard case .failed(let error) = attempt, type(of: request).isRepeatable else { return false }
+            guard case .failed(let error) = attempt, triesOthers else { return false }
             return (error as? WorkflowError)?.isUnreadableRun == true
         }
         var unreadable: RunAttempt<AnyReply>?
@@ -172,7 +174,7 @@ package struct WorkflowRouter: Sendable {
             case .notHere(let why): reason = why
             case .unknownOutcome(let why) where type(of: request).isRepeatable: (reason, mayBeDone) = (why, true)
             case let attempt where isUnreadable(attempt): unreadable = attempt
-            case .failed(let error as WorkflowError) where error.code == .diskFull && type(of: request).isRepeatable:
+            case .failed(let error as WorkflowError) where error.code == .diskFull && triesOthers:
                 unreadable = .failed(error)
             case let attempt: return attempt
             }

@@ -118,6 +118,10 @@ package struct BulkOrder: Codable, Sendable {
             return .notSelected
         }
         if action == .prune, run.finishedAt ?? 0 > began { return .notSelected }
+        // It did not match when the operation began.
+        if run.status == .paused, !filter.includes(.running), run.intervention?.requestedAt ?? 0 > began {
+            return .notSelected
+        }
         return filter.includes(run, key, status: run.status) ? .due : .notSelected
     }
 }

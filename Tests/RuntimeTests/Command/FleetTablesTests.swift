@@ -9,6 +9,11 @@ import Testing
 
 @Suite("Tables of the fleet")
 struct FleetTablesTests {
+    @Test("a node that is not ready is not shown as ok")
+    func unready() {
+        #expect(FleetTables.nodes([["id": 2]], machines: [["node": 2, "isReady": false]]).contains("not ready"))
+    }
+
     private func json(_ text: String) throws -> JSONValue { try JSONValue(parsing: Array(text.utf8)) }
 
     @Test("a node is a line with role, state, clusters and runs; what it waits for stands below")

@@ -43,6 +43,18 @@ struct DeliveryGateTests {
         #expect(gate.waitingCount == 1 && gate.runningCount == 3)
     }
 
+    @Test("a destination that is down leaves the report once no job tries it")
+    func abandoned() throws {
+        var gate = DeliveryGate(limits { _ in })
+        for _ in 0..<100 where gate.report(at: Self.at(0)).first?.isDown != true {
+            let ticket = try ticket(&gate, delivery())
+            #expect(gate.admit(at: Self.at(0)) == [ticket])
+            gate.end(ticket, isUp: false, at: Self.at(0))
+        }
+        #expect(gate.report(at: Self.at(60)).first?.isDown == true)
+        #expect(gate.report(at: Self.at(3_600)).isEmpty)
+    }
+
     @Test("a higher priority goes first, then tenants take turns, then what is due first")
     func order() {
         var gate = DeliveryGate(limits { $0.atOnce = 1 })

@@ -27,6 +27,7 @@ package enum FilterOptions {
     ]
 
     package static func query(_ options: ParsedOptions) throws -> [(String, String?)] {
+        options.warnOfCapitalMinutes(in: "since", "until")
         let names = [
             ("status", "status"), ("type", "type"), ("idPrefix", "id-prefix"), ("since", "since"), ("until", "until"),
             ("startedFrom", "started-from"), ("startedBefore", "started-before"), ("version", "version"),

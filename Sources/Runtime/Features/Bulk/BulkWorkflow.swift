@@ -81,6 +81,8 @@ private struct BulkRunner {
         var follows: String?
         /// Whether it is only delayed for now, unless `follows` names a parent that is not selected.
         var isEarly: Bool?
+        /// Set for a durable object that a filter would end without naming it.
+        var isObject: Bool?
     }
 
     private struct Batch: Codable, Sendable {
@@ -167,6 +169,8 @@ private struct BulkRunner {
             if state.ids == [] { return false }
         } else {
             state.cursor = batch.next
+            // The children of this batch were left for another pass.
+            if batch.isPartial, state.childDelay != nil { state.departures = nil }
             if batch.next == nil, state.takesQueued == true {
                 (state.takesQueued, state.missed) = (false, batch.unavailable)
             } else if batch.next == nil, try await endPass(isPartial: batch.isPartial || state.missed != nil) {
@@ -252,7 +256,9 @@ private struct BulkRunner {
             }
             if page.isPartial { batch.unavailable = page.unavailable }
             // Another pass follows in each of these cases.
-            let mayMissParents = state.takesQueued == true || state.missed != nil
+            let mayMissParents = state.takesQueued == true || state.missed != nil || page.isPartial
+            let sparesObjects =
+                state.order.endsRuns && filter.type == nil && filter.idPrefix?.hasPrefix(ObjectNames.typePrefix) != true
             let checksAncestors = isRetry && router.core.featureLevel.agreed >= FeatureLevel.release4
             batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
                 let follows = state.childDelay != nil && $0.parent.map { !InternalID.isInternal($0) } == true
@@ -260,7 +266,8 @@ private struct BulkRunner {
                     id: $0.workflowID, runID: $0.runID, parent: retriesTimeout(of: $0) ? $0.parent : nil,
                     checksAncestors: checksAncestors && $0.parent != nil ? true : nil,
                     follows: follows ? $0.parent : nil,
-                    isEarly: follows && mayMissParents ? true : nil)
+                    isEarly: follows && mayMissParents ? true : nil,
+                    isObject: sparesObjects && $0.type.hasPrefix(ObjectNames.typePrefix) ? true : nil)
             }
             (batch.next, batch.isPartial) = (page.next, page.isPartial)
         }
@@ -339,6 +346,10 @@ private struct BulkRunner {
 
     private func outcome(of target: Target, _ router: WorkflowRouter) async throws -> Outcome {
         guard !isOwn(target.id) else { return .reply(.notSelected) }
+        if target.isObject == true {
+            let message = "it is a durable object, and would lose its state; to end it, select it by type or ID"
+            return .refused(BulkOperation.Failure(id: target.id, message: message))
+        }
         if let parent = target.parent, !InternalID.isInternal(parent) {
             let message = "its parent '\(parent)' may have handled the timeout; retry the parent, or this run by its ID"
             return .refused(BulkOperation.Failure(id: target.id, message: message))

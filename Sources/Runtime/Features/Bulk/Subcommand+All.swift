@@ -95,8 +95,17 @@ private struct BulkStart {
 
         // What has started since the count was not confirmed.
         body["asOf"] = count["asOf"]
-        let operation = try APIClient.parse(
-            try client.send("POST", path, query: query, body: .object(body, value)).body)
+        let answer: [UInt8]
+        do {
+            answer = try client.send("POST", path, query: query, body: .object(body, value)).body
+        } catch var error as CommandError where error.status ?? 500 >= 500 {
+            error.description += "; the operation may have started, so check 'flotilla bulk list' before you repeat it"
+            throw error
+        }
+        let operation = try APIClient.parse(answer)
+        if let total = operation["total"]?.cell, total != number {
+            Terminal.writeLine("warning: \(number) were counted, but the operation has selected \(total)", to: .error)
+        }
         let id = operation["id"]?.cell ?? ""
         if !options.has("json") {
             Terminal.writeLine("Started operation \(id) to \(what).")

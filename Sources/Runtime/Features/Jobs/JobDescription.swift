@@ -119,9 +119,9 @@ public struct JobFilter: Hashable, Sendable {
 
     package var runs: WorkflowFilter {
         var filter = WorkflowFilter(status: status?.run, type: JobWorkflow.typeName, attributes: attributes)
-        filter.attributes[JobAttribute.destination] = destination
-        filter.attributes[JobAttribute.madeBy] = madeBy
-        filter.attributes[JobAttribute.tenant] = tenant
+        if let destination { filter.attributes[JobAttribute.destination] = destination }
+        if let madeBy { filter.attributes[JobAttribute.madeBy] = madeBy }
+        if let tenant { filter.attributes[JobAttribute.tenant] = tenant }
         return filter
     }
 }

@@ -75,6 +75,7 @@ enum QueueCommands {
         body["priority"] = try options.number("priority", in: StartOptions.priorities).map {
             JSONValue.integer(Int64($0))
         }
+        options.warnOfCapitalMinutes(in: "delay")
         body["delay"] = options.string("delay").map(JSONValue.string)
         guard !body.isEmpty else { throw options.fail("give --priority or --delay") }
         let path = "/v1/workflows/\(PercentEncoding.encode(options.arguments[0]))/requeue"

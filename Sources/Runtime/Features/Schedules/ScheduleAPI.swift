@@ -58,7 +58,7 @@ enum ScheduleRoutes {
         ) { call in
             guard let name = try call.body.string("name") else { throw Problem.badRequest("name is missing") }
             let made = try await call.schedules.createSchedule(
-                name, ScheduleJSON.schedule(call.body), isPaused: call.body["paused"] == .bool(true))
+                name, ScheduleJSON.schedule(call.body), isPaused: call.body.flag("paused"))
             return .json(ScheduleJSON.value(made), status: 201).located("/v1/schedules", name)
         },
         Route(

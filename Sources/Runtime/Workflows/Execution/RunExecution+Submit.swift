@@ -59,8 +59,7 @@ extension RunExecution {
     private func noteAttempt(at step: StepKey, _ failed: StepFailure?) {
         state.withLock { _ = $0.lifecycle.assignedTasks.remove(step) }
         let id = key.workflowID.text
-        // The receivers of jobs have metrics of their own.
-        guard let runs = environment.context.tools.get(RetryingRuns.self), !id.hasPrefix(InternalID.jobPrefix) else {
+        guard let runs = environment.context.tools.get(RetryingRuns.self) else {
             return
         }
         guard let failed, let delay = failed.delay else { return runs.forget(id, call: "step \(step)") }

@@ -289,4 +289,34 @@ struct BulkTests {
             #expect(await refusal { try await node.bulk.start(request(.cancel)) } == .unavailable)
         }
     }
+
+    @Test("an operation on paused runs spares one that is paused after it began")
+    func laterPause() async throws {
+        try await QueueSamples.run { simulation, node in
+            for number in 0..<6 { try await node.start(QueueSamples.held, id: "r\(number)", input: 0) }
+            for number in 0..<5 { try await node.control("r\(number)", .pause) }
+            await simulation.advance(by: .seconds(1))
+            var request = BulkRequest(.terminate, WorkflowFilter(status: .paused))
+            request.rate = 1
+            let id = try await node.bulk.start(request).id
+            await simulation.advance(by: .seconds(1))
+            try await node.control("r5", .pause)
+            #expect(try await node.bulk.wait(for: id).done == 5)
+        }
+    }
+
+    @Test("a durable object is ended only by a filter that names its type")
+    func durableObject() async throws {
+        let read = ObjectMethod<Int, Int>("read")
+        let counter = DurableObject("counter", version: 1, initial: 0).on(read) { (count: inout Int, _: Int) in count }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [counter]) { simulation in
+            let node = try simulation.node(1)
+            _ = try await node.call(counter, "k", read, 1)
+            for type in [nil, "object.counter"] {
+                await simulation.advance(by: .seconds(1))
+                let request = BulkRequest(.terminate, WorkflowFilter(type: type))
+                #expect(try await node.bulk.wait(for: node.bulk.start(request).id).done == (type == nil ? 0 : 1))
+            }
+        }
+    }
 }

@@ -64,6 +64,17 @@ struct JobRecurrenceTests {
         }
     }
 
+    @Test("a filter by an attribute that every job has selects only its matches")
+    func ownAttribute() async throws {
+        try await withReceivers { simulation, _ in
+            let jobs = try simulation.node(1).jobs
+            try await jobs.create(Job(Self.url), id: "once")
+            var filter = JobFilter()
+            filter.attributes = ["job.madeBy": "r"]
+            #expect(try await jobs.list(filter).jobs.isEmpty)
+        }
+    }
+
     @Test("it stands among the recurring jobs and not among schedules, and is paused, resumed, cancelled and deleted")
     func control() async throws {
         try await withReceivers { simulation, receivers in

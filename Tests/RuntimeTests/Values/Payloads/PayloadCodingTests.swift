@@ -6,6 +6,15 @@ import Testing
 @testable import FlotillaValues
 
 @Suite struct PayloadCodingTests {
+    @Test("a key is found with or without the byte-order mark of its file")
+    func byteOrderMark() throws {
+        let codecs = try ["k", "\u{FEFF}k"].map { try AESGCMCodec(keys: [($0, [UInt8](repeating: 1, count: 32))]) }
+        for (writer, reader) in zip(codecs, codecs.reversed()) {
+            let payload = try #require(try writer.encode([7]))
+            #expect(try reader.decode(payload) == [7])
+        }
+    }
+
     static func key(_ byte: UInt8) -> [UInt8] { [UInt8](repeating: byte, count: 32) }
 
     private let text = Array(#"{"card":"4111 1111 1111 1111","items":["a","a","a","a","a","a","a","a","a","a"]}"#.utf8)

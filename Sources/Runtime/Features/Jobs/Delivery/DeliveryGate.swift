@@ -215,7 +215,12 @@ public struct JobDestination: Hashable, Codable, Sendable {
 extension DeliveryGate {
     /// By name: those that somebody waits for or asks, and those that failed last.
     package func report(at now: MonotonicTime) -> [JobDestination] {
-        destinations.sorted { $0.key < $1.key }.map { name, destination in
+        // Only a request closes a breaker, and the jobs of a destination may all have been cancelled.
+        let current = destinations.filter { _, known in
+            known.waitingCount + known.running > 0
+                || known.breaker.triesAt?.duration(to: now) ?? .zero < .seconds(1_800)
+        }
+        return current.sorted { $0.key < $1.key }.map { name, destination in
             JobDestination(
                 destination: name, isDown: destination.breaker.isDown, failures: destination.breaker.failures,
                 running: destination.running, waiting: destination.waitingCount,

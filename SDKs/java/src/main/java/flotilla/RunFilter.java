@@ -94,7 +94,7 @@ public final class RunFilter {
         return withAttribute("attributeBefore", name, bound);
     }
 
-    /** Sets whether the runs behind objects, schedules and jobs match. */
+    /** Sets whether the runs behind schedules, jobs and bulk operations match. */
     public RunFilter internal(boolean matches) {
         return new RunFilter(json.with("internal", matches ? 1 : 0));
     }
