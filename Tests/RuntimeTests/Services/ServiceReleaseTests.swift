@@ -302,4 +302,27 @@ struct ServiceReleaseTests {
         }
         #expect(world.versions("a") == [2, 2, 2])
     }
+
+    @Test("a canary does not restart a version that was scaled to zero")
+    func canaryOfStopped() throws {
+        var world = try World(nodes: 3)
+        for spec in [spec(1, 3), spec(1, 0), spec(2, 3, .canary)] {
+            try world.want(spec)
+            try world.pass(steps: 3)
+        }
+        #expect(world.versions("a") == [2])
+        try world.pass(steps: 20)
+        #expect(world.versions("a") == [2, 2, 2])
+    }
+
+    @Test("scaling to zero does not finish a paused rollout")
+    func pausedAtZero() throws {
+        var world = try World(nodes: 3)
+        for spec in [spec(1, 3), spec(2, 3), spec(2, 0), spec(2, 3)] {
+            if spec.instances == 0 { try world.apply([.changeServices(.steer(service: "a", .pause, reason: ""))]) }
+            try world.want(spec)
+            try world.pass(steps: 3)
+        }
+        #expect(world.versions("a") == [1, 1, 1])
+    }
 }

@@ -200,7 +200,8 @@ enum ServiceCommands {
                 switch action {
                 case .pause: "Paused the rollout of \(name)."
                 case .resume: "Resumed the rollout of \(name)."
-                case .undo: "Rolling \(name) back to its previous spec."
+                case .undo:
+                    "Rolling \(name) back to its previous spec. If it was restarting, that only aborts the restart."
                 case .restart: "Restarting \(name)."
                 }
             Terminal.writeLine(text)

@@ -69,6 +69,13 @@ extension ServicePlanner {
     ) -> Bool {
         var revision = revision
         if !isOffered(release), let former = release.former { revision = former }
+        // An operator has stopped that version.
+        if revision != release.revision, release.specs[revision]?.instances == 0 {
+            if release.isPaused {
+                troubles[release.wanted.name] = "its rollout is paused, and the former version was stopped"
+            }
+            return !isOffered(release) && place(release, revision: release.revision, lease: lease, replacing: replaced)
+        }
         // A version that was a singleton must not run without its lease.
         if revision != release.revision, lease == nil, release.specs[revision]?.isSingle == true { return false }
         return place(release, revision: revision, lease: lease, replacing: replaced)
@@ -90,7 +97,9 @@ extension ServicePlanner {
 
     /// All run what is wanted.
     mutating func finish(_ release: ServiceRelease, _ instances: [ServiceInstance]) {
-        guard !release.isDone, instances.allSatisfy({ $0.revision == release.revision }) else { return }
+        guard !release.isDone, !release.isPaused, instances.allSatisfy({ $0.revision == release.revision }) else {
+            return
+        }
         var isDone = true
         for instance in instances where !isProven(instance, release) { isDone = false }
         if isDone { emit(.steer(service: release.wanted.name, .finish, revision: release.revision, reason: "")) }
