@@ -58,6 +58,8 @@ package protocol RunningFeature: Sendable {
     var warnings: [String] { get }
     /// Whether it runs nothing that a hold of the fleet waits for.
     var isIdle: Bool { get }
+    /// The stopped runs whose work continues outside the fleet.
+    var continuingRuns: [String] { get }
 
     /// Its background work, until the task is cancelled.
     func run() async
@@ -75,6 +77,7 @@ package protocol RunningFeature: Sendable {
 extension RunningFeature {
     package var warnings: [String] { [] }
     package var isIdle: Bool { true }
+    package var continuingRuns: [String] { [] }
     package func run() async {}
     package func stop(until deadline: MonotonicTime) async {}
     package func tick() {}

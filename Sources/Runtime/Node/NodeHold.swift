@@ -96,8 +96,9 @@ extension NodeServices {
     }
 
     var interruptedRunsAnswer: NodeAnswer {
-        NodeAnswer(to: ListInterruptedRuns.self) { [engines] _ in
+        NodeAnswer(to: ListInterruptedRuns.self) { [engines, features] _ in
             engines.context.interruptedRuns.withLock { $0.sorted() }
+                + features.flatMap(\.continuingRuns).sorted().prefix(EngineContext.interruptedRunsMax)
         }
     }
 

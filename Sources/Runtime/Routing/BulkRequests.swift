@@ -35,7 +35,7 @@ package struct ActOnRun: RunRequest {
             return .changed
         }
         switch order.action {
-        case .cancel: try await engine.control(id, .cancel, reason: order.reason)
+        case .cancel: try await engine.cancel(id, by: order)
         case .terminate: try await engine.control(id, .terminate, reason: order.reason)
         case .pause: try await engine.control(id, .pause, reason: order.reason)
         case .resume: _ = try await engine.control(id, .resume, reason: order.reason, accepts: order.accepts == true)
@@ -99,7 +99,7 @@ package struct AnnounceCancellation: RunRequest {
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> Nothing {
-        if try await isDue(engine) { try await engine.announceCancellation(of: id) }
+        if try await isDue(engine) { try await engine.cancel(id, by: order, isAnnouncement: true) }
         return Nothing()
     }
 

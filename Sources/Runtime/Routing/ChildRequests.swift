@@ -35,6 +35,7 @@ package struct CloseChild: RunRequest {
     var hasTimedOut: Bool?
     var sparesCleanup: Bool?
     var mayBeRetried: Bool?
+    var cancelsChildrenFrom: Int64?
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> Reply {
@@ -44,7 +45,7 @@ package struct CloseChild: RunRequest {
         }
         try await engine.closeChild(
             id, of: parent, policy, hasTimedOut: hasTimedOut == true, sparesCleanup: sparesCleanup == true,
-            mayBeRetried: mayBeRetried == true)
+            mayBeRetried: mayBeRetried == true, cancelsChildrenFrom: cancelsChildrenFrom ?? 0)
         return Reply()
     }
 }

@@ -96,9 +96,10 @@ extension WorkflowState {
 extension Run {
     /// Until then, a retry would hide the timeout from the children, which would then start over.
     var isClosingChildrenAfterTimeout: Bool {
-        status.isFinished && isStoppedByTimeout
-            && relations?.outbox.elements.contains(where: \.value.followsParentsEnd) == true
+        status.isFinished && isStoppedByTimeout && isClosingChildren
     }
+
+    var isClosingChildren: Bool { relations?.outbox.elements.contains(where: \.value.followsParentsEnd) == true }
 
     /// Whether the run has failed only for causes that precede its last retry. Only now is it known that the function
     /// does not handle them.

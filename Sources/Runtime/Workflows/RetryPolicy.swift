@@ -42,6 +42,8 @@ public struct RetryPolicy: Sendable {
     package var pauseFor: (@Sendable (_ error: any Error, _ usual: Duration) -> Duration)?
     /// False for steps that mostly wait and are safe to repeat, so that a pause or a shutdown does not wait for them.
     package var hasGracePeriod = true
+    /// Whether an attempt has no effect before `RunExecution.noteDispatch(of:)`.
+    package var awaitsDispatch = false
     /// False if the caller gets the last error itself instead of `stepFailed`.
     package var wrapsLastError = true
 

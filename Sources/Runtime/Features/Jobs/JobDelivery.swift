@@ -88,10 +88,15 @@ struct JobDelivery {
         var sentAt: WallTime?
         do {
             exchange = try await deliver(delivery) {
+                if context.execution.shouldRecall(step.heart.step) { throw AttemptNotStarted() }
                 let now = desk.loop.wallNow
                 sentAt = now
+                context.execution.noteDispatch(of: step.heart.step, hasGracePeriod: true)
                 return order.request(
                     body, key: key, secrets: secrets, attempt: number, due: due, at: now, trace: step.trace)
+            } declined: {
+                sentAt = nil
+                context.execution.withdrawDispatch(of: step.heart.step)
             }
         } catch {
             guard let sentAt else { throw error }
@@ -125,13 +130,13 @@ struct JobDelivery {
     }
 
     private func deliver(
-        _ delivery: DeliveryGate.Delivery, _ request: () -> OutgoingRequest
+        _ delivery: DeliveryGate.Delivery, _ request: () throws -> OutgoingRequest, declined: () -> Void
     ) async throws -> DeliveryDesk.Exchange? {
         let environment = context.execution.environment
         guard let leader = environment.context.tools.get(LeaderDelivery.self) else {
             return try await desk.deliver(delivery, request)
         }
-        return try await leader.deliver(delivery, in: environment.group, request)
+        return try await leader.deliver(delivery, in: environment.group, request, declined: declined)
     }
 
     /// Another attempt may help, if there is one left.

@@ -21,7 +21,7 @@ enum JobDependencies {
         let environment = context.execution.environment
         let (caller, loop) = (environment.context.caller, environment.loop)
         var policy = RetryPolicy(attempts: nil) { !($0 is JobFailure) }
-        (policy.isCancelledWithRun, policy.hasGracePeriod) = (true, false)
+        (policy.isCancelledWithRun, policy.hasGracePeriod, policy.awaitsDispatch) = (true, false, true)
         try await context.step("after", retry: policy) { step in
             var delivered = (try? step.lastProgress(as: [String].self)) ?? []
             let open = Set(others).subtracting(delivered).sorted()

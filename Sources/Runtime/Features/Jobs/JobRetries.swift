@@ -21,7 +21,7 @@ package enum JobRetries {
         policy.delayMax = .seconds(7 * 3_600)
         policy.isCancelledWithRun = true
         // A delivery may still be waiting for its turn, and a paused job must not be sent.
-        policy.hasGracePeriod = false
+        (policy.hasGracePeriod, policy.awaitsDispatch) = (false, true)
         policy.pauseFor = { error, usual in (error as? JobFailure)?.pause ?? usual }
         return policy
     }()

@@ -34,6 +34,8 @@ extension NodeTasks {
         return queues
     }
 
+    package var continuingRuns: [String] { owned.runsWithUnattendedTasks }
+
     package func addFacts(to facts: inout FleetFacts, asking nodes: [NodeID]) async {
         facts.queues = TaskQueues(await listQueues(on: nodes), limits: [:]).loads
     }

@@ -45,7 +45,7 @@ extension OwnerTasks {
                 (record, assignment) = (given, assign(offer, given))
                 offer.number = takeUp(offer)
                 freeSlot(of: given.digest)
-                step.heart.execution.noteAssignment(of: step.heart.step)
+                step.heart.execution.noteDispatch(of: step.heart.step)
                 if let kept = step.heart.execution.keptOutcome(of: step.heart.step) {
                     assignment.tell(.outcome(kept), now: loop.now)
                 }
@@ -57,7 +57,7 @@ extension OwnerTasks {
             let (number, digest) = (offer.number, record.digest)
             defer {
                 if Task.isCancelled, step.heart.execution.isDraining {
-                    keepSlot(number, for: digest)
+                    keepSlot(number, for: digest, of: workflowID)
                 } else {
                     leave(number)
                 }
@@ -151,7 +151,7 @@ extension OwnerTasks {
                 losses: losses, progress: progress,
                 assignedAt: offer.timeouts?.run == nil ? nil : loop.wallNow.nanoseconds,
                 polls: polls.isEmpty ? nil : polls)
-            step.heart.execution.noteAssignment(of: step.heart.step)
+            step.heart.execution.noteDispatch(of: step.heart.step)
             try await step.record(record)
             let assignment = assign(offer, record)
             ledger.add(assignment, record.digest, self)

@@ -28,7 +28,7 @@ package final class OwnerTasks: Sendable {
         /// What came of them is on record. Workers ask again where they have not heard that.
         var ended: Set<[UInt8]> = []
         /// The tasks of held or paused runs that workers continue, by their digests.
-        var unattended: [[UInt8]: (number: UInt64, heardAt: MonotonicTime)] = [:]
+        var unattended: [[UInt8]: (number: UInt64, run: String, heardAt: MonotonicTime)] = [:]
         var changes = Changes()
     }
 
@@ -185,11 +185,13 @@ package final class OwnerTasks: Sendable {
     }
 
     /// Keeps a task counted against its queue's limit after its execution has stopped, while its worker reports to this node.
-    func keepSlot(_ number: UInt64, for digest: [UInt8]) {
+    func keepSlot(_ number: UInt64, for digest: [UInt8], of run: String) {
         freeSlot(of: digest)
         let now = loop.now
-        state.withLock { $0.unattended[digest] = (number, now) }
+        state.withLock { $0.unattended[digest] = (number, run, now) }
     }
+
+    var runsWithUnattendedTasks: [String] { state.withLock { $0.unattended.values.map(\.run) } }
 
     func freeSlot(of digest: [UInt8]) {
         if let task = state.withLock({ $0.unattended.removeValue(forKey: digest) }) { leave(task.number) }

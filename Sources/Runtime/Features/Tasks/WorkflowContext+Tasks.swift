@@ -45,7 +45,7 @@ extension WorkflowContext {
         let input = try encodeValue(input, "the input of task '\(name)'")
         try offer.check(input: input, limit: execution.environment.limits.inputBytesMax)
         var policy = retry
-        (policy.isCancelledWithRun, policy.hasGracePeriod) = (true, false)
+        (policy.isCancelledWithRun, policy.hasGracePeriod, policy.awaitsDispatch) = (true, false, true)
         // The step's own timeout would also expire while the task waits for a worker.
         policy.heartbeatTimeout = nil
         policy.isRetryable = { ($0 as? TaskFailure)?.isRetryable != false && retry.isRetryable($0) }

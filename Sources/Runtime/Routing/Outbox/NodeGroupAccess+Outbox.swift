@@ -57,7 +57,8 @@ extension NodeGroupAccess: OutboxAccess {
                 id: id, parent: delivery.runID, policy: policy, sparesSlot: delivery.sparesSlot ? true : nil,
                 hasTimedOut: delivery.hasTimedOut ? true : nil,
                 sparesCleanup: delivery.sparesCleanup && isUpgraded ? true : nil,
-                mayBeRetried: delivery.mayBeRetried && isUpgraded ? true : nil)
+                mayBeRetried: delivery.mayBeRetried && isUpgraded ? true : nil,
+                cancelsChildrenFrom: delivery.cancelsChildrenFrom)
             guard try await router.perform(request, on: id).isSpared != true else {
                 throw WorkflowError(.unavailable, "the child keeps its slot until its queued siblings have ended")
             }

@@ -25,6 +25,8 @@ package struct OutboxDelivery: Sendable {
     var sparesCleanup = false
     /// Whether an operator can reopen the sender.
     var mayBeRetried = false
+    /// See `RunRelations`.
+    var cancelsChildrenFrom: Int64?
     /// The sender's workflow type.
     var type = ""
 
@@ -285,7 +287,11 @@ extension WorkflowState {
                     places[id.to] = place
                 }
                 guard found.chains[place].deliveries.count < OutboxChain.lengthMax else { continue }
-                found.chains[place].deliveries.append(OutboxDelivery(run, key, number, message))
+                // An execution that is open after it has closed a child was retried.
+                found.chains[place].deliveries.append(
+                    OutboxDelivery(
+                        run, key, number, message,
+                        isRetried: !run.status.isFinished && message.createdAt > run.startedAt))
             }
         }
         return found
@@ -303,12 +309,15 @@ extension OutboxDelivery {
 }
 
 extension OutboxDelivery {
-    fileprivate init(_ run: Run, _ key: RunKey, _ number: UInt64, _ message: OutboxMessage) {
+    fileprivate init(_ run: Run, _ key: RunKey, _ number: UInt64, _ message: OutboxMessage, isRetried: Bool) {
         self.init(from: key, runID: run.runID, execution: run.execution, number: number, message: message)
         (trace, hasTimedOut) = (run.span, run.isStoppedByTimeout)
         let isEndedByEngine = hasTimedOut || run.hasUnfinishedCleanup || run.relations?.isClosedByParent == true
         sparesCleanup = message.followsParentsEnd && (run.status != .terminated || isEndedByEngine)
-        (type, mayBeRetried) = (run.type.name, message.followsParentsEnd && run.mayReopenChildren)
+        (type, mayBeRetried) = (run.type.name, message.followsParentsEnd && (run.mayReopenChildren || isRetried))
+        if let time = run.relations?.cancelsChildrenFrom, time != 0, message.followsParentsEnd, !mayBeRetried {
+            cancelsChildrenFrom = time
+        }
         sparesSlot = message.followsParentsEnd && run.relations?.outbox.count ?? 0 > 1
         if message.content == .reportEnd { (parent, end) = (run.relations?.parent, WorkflowOutcome(run)) }
     }

@@ -55,6 +55,9 @@ package struct RunRelations: Sendable {
     package var isClosedByParent = false
     /// Whether a retry of the parent that has closed the run would need it.
     package var isKeptForParent = false
+    /// The start of a bulk cancellation, or 0. It cannot mark the descendants that are created later, so the run's end
+    /// cancels those instead of terminating them.
+    package var cancelsChildrenFrom: Int64 = 0
     /// Children by the steps that their starts are recorded as.
     package var children = BucketedMap<StepKey, Child>()
     /// Messages that have not been delivered, by number: in the order in which they were sent.
@@ -100,6 +103,7 @@ package struct RunRelations: Sendable {
     package func continued(from execution: UInt64, keeping kept: [StepKey]) -> RunRelations? {
         var next = RunRelations()
         (next.parent, next.isClosedByParent, next.isKeptForParent) = (parent, isClosedByParent, isKeptForParent)
+        next.cancelsChildrenFrom = cancelsChildrenFrom
         next.sentCount = sentCount
         for key in kept {
             if let child = children[key] { next.children.insert(child, for: key) }
@@ -155,16 +159,18 @@ extension RunRelations {
         writer.varint(4, sentCount)
         writer.bool(5, isClosedByParent)
         writer.bool(6, isKeptForParent)
+        writer.signed(7, cancelsChildrenFrom)
     }
 
     package init(from reader: inout ProtobufReader) throws(WireError) {
         self.init()
         while let field = try reader.next() {
-            if (4...6).contains(field) {
+            if (4...7).contains(field) {
                 switch field {
                 case 4: sentCount = try reader.varint()
                 case 5: isClosedByParent = try reader.bool()
-                default: isKeptForParent = try reader.bool()
+                case 6: isKeptForParent = try reader.bool()
+                default: cancelsChildrenFrom = try reader.signed()
                 }
                 continue
             }

@@ -13,6 +13,12 @@ extension WorkflowState {
         noteOutbox(key)
     }
 
+    /// Sets `RunRelations.cancelsChildrenFrom` of an open run, unless `time` is 0.
+    mutating func cancelChildren(of key: RunKey, from time: Int64) {
+        guard time != 0, runs.read(key, { $0.status.isFinished }) == false else { return }
+        transition(key) { $0.withRelations { if $0.cancelsChildrenFrom == 0 { $0.cancelsChildrenFrom = time } } }
+    }
+
     /// Tells the children of an execution that it has ended, and, unless another one follows it, its parent.
     /// - Parameter kept: children that the next execution goes on with.
     func closingRelations(_ run: Run, at time: Int64, isLast: Bool, keeping kept: Set<StepKey> = []) -> RunRelations? {
@@ -27,7 +33,7 @@ extension WorkflowState {
         // A run that is tried again asks how its children ended.
         let mayBeRetried =
             run.status == .failed || run.isStoppedByTimeout || run.status == .terminated && relations.isClosedByParent
-            || run.hasUnfinishedCleanup
+            || run.hasUnfinishedCleanup || run.status == .cancelled && relations.isKeptForParent
         if isLast, !mayBeRetried { relations.children = BucketedMap() }
         if isLast, let parent = relations.parent {
             relations.add(

@@ -15,6 +15,8 @@ extension WorkflowOperation {
         package var isAnnouncement = false
         /// With an owner's `pause`, from `FeatureLevel.release4` on: no step was running, so none comes into doubt.
         package var isInOrder = false
+        /// With `cancel`, from `FeatureLevel.release4` on: see `RunRelations.cancelsChildrenFrom`.
+        package var cancelsChildrenFrom: Int64 = 0
 
         package init(workflowID: String, action: WorkflowAction, reason: String, accepts: Bool = false) {
             (self.workflowID, self.action, self.reason, self.accepts) = (workflowID, action, reason, accepts)
@@ -37,11 +39,13 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         writer.bool(4, accepts)
         writer.bool(5, isAnnouncement)
         writer.bool(6, isInOrder)
+        writer.signed(7, cancelsChildrenFrom)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var (workflowID, reason) = ("", "")
         var action: WorkflowAction?
+        var cancelsChildrenFrom: Int64 = 0
         var (accepts, isAnnouncement, isInOrder) = (false, false, false)
         while let field = try reader.next() {
             switch field {
@@ -51,12 +55,14 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
             case 4: accepts = try reader.bool()
             case 5: isAnnouncement = try reader.bool()
             case 6: isInOrder = try reader.bool()
+            case 7: cancelsChildrenFrom = try reader.signed()
             default: throw reader.unknownField(in: "controlRun")
             }
         }
         guard let action else { throw WireError(.invalidValue, "an action on a run that this version does not know") }
         self.init(workflowID: workflowID, action: action, reason: reason, accepts: accepts)
         (self.isAnnouncement, self.isInOrder) = (isAnnouncement, isInOrder)
+        self.cancelsChildrenFrom = cancelsChildrenFrom
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -68,6 +74,7 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
                 .staleOwner, "run \(run.runID) is in epoch \(run.epoch), the command came from \(context.ownerEpoch)")
         }
         let key = RunKey(context.namespace, workflowID)
+        state.cancelChildren(of: key, from: cancelsChildrenFrom)
         if isAnnouncement {
             guard state.runs.outline(key) != nil else { throw state.absence(of: key) }
             state.transition(key) { $0.expectsCancellation = true }
@@ -78,7 +85,12 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         }
         // The operator's decision replaces the timeout, so that a retry of timed-out runs does not undo it.
         if let end: WorkflowStatus = [.cancel: .cancelled, .terminate: .terminated][action],
-            state.runs.read(key, { (!$0.status.isFinished || $0.status == end) && $0.isStoppedByTimeout }) == true
+            state.runs.read(
+                key,
+                {
+                    (!$0.status.isFinished || $0.status == end)
+                        && ($0.isStoppedByTimeout || $0.relations?.isKeptForParent == true)
+                }) == true
         {
             state.transition(key) { run in
                 run.cancellation?.reason = reason

@@ -65,9 +65,12 @@ extension WorkflowOperation.RecordLastProgress: ReplicatedOperation {
             }
             return OperationResult()
         }
+        let isHeld = state.timeoutClock.isHeld
         let isRecorded = state.update(key) { run in
-            guard run.runID == address.runID, run.epoch == context.ownerEpoch,
-                run.status == .paused || run.status == .terminated, run.steps[step] == nil, !run.isArchived(step)
+            let isStopped = run.epoch == context.ownerEpoch && (run.status == .paused || run.status == .terminated)
+            // The release of a held run may have come first.
+            let isCutOff = isHeld && run.status == .running && run.epoch &- context.ownerEpoch <= 1
+            guard run.runID == address.runID, isStopped || isCutOff, run.steps[step] == nil, !run.isArchived(step)
             else { return false }
             let fingerprint = run.progress[step]?.fingerprint ?? 0
             run.progress[step] = StepProgress(

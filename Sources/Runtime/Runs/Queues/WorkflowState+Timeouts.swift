@@ -175,6 +175,11 @@ extension Run {
         return planWithoutCancellation(isCutOff: hasUnfinishedCleanup || status == .terminated && !hasCutOffStep)
     }
 
+    var isCancelledWithoutCleanup: Bool {
+        status == .cancelled && semantics == .v2 && retryPlan?.isCompensated != true
+            && !planWithoutCancellation(isCutOff: false).isCompensated
+    }
+
     private func planWithoutCancellation(isCutOff: Bool) -> RetryPlan {
         var plan = RetryPlan()
         guard let position = steps[.endRequest] else { return plan }

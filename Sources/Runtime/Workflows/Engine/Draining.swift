@@ -13,9 +13,12 @@ extension RunListener {
         inDrainOrder {
             let (isFirst, number) = execution.state.withLock { state in
                 state.scheduler.isFrozen = true
+                for step in state.lifecycle.dispatchedSteps where reason == .pause {
+                    state.scheduler.endGracePeriod(of: RecordKey(.step, step))
+                }
                 return (state.lifecycle.beginDrain(reason), state.lifecycle.undoneDrains)
             }
-            if isFirst { didBeginDrain() }
+            if isFirst { didBeginDrain() } else if reason == .pause { execution.executor.wake() }
             // A closing worker may have less time than a pause has left.
             if isFirst || gracePeriod != nil { execution.haltAfterGracePeriod(gracePeriod, ofDrain: number) }
         }
@@ -101,7 +104,9 @@ extension RunExecution {
     /// stays in doubt, and runs again as after a crash.
     /// - Throws: `CancellationError` once the execution has stopped, if the failure is dropped.
     func dropIfShuttingDown(_ error: any Error, of step: StepKey, _ heart: StepHeart) async throws {
-        guard isShuttingDown, (error as? WorkflowError)?.isPermanent != true else {
+        guard isShuttingDown, (error as? WorkflowError)?.isPermanent != true,
+            !state.withLock({ $0.scheduler.isSentRequest(RecordKey(.step, step)) })
+        else {
             return
         }
         environment.logger.log(

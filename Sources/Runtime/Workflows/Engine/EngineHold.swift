@@ -72,8 +72,10 @@ extension WorkflowEngine {
         let isEarly =
             !changes.cutOff.isEmpty && environment.context.isFleetHeld.withLock { $0 } && isRegistered(in: group)
         guard group.timeoutClock.isHeld || isEarly else { return }
-        for key in changes.runs + changes.cutOff.sorted() where !InternalID.isInternal(key.workflowID.text) {
-            guard let status = group.runs.read(key, { $0.status }) else { continue }
+        for key in changes.runs + changes.cutOff.sorted() {
+            guard let (status, type) = group.runs.read(key, { ($0.status, $0.type.name) }), type != scheduleTypeName,
+                !InternalID.isBulkOperation(key.workflowID.text)
+            else { continue }
             environment.context.interruptedRuns.withLock { ids in
                 if status.isFinished {
                     ids.remove(key.workflowID.text)

@@ -13,12 +13,12 @@ extension WorkflowEngine {
 
     package func closeChild(
         _ id: String, of parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool, sparesCleanup: Bool,
-        mayBeRetried: Bool
+        mayBeRetried: Bool, cancelsChildrenFrom: Int64
     ) async throws {
         try await proposing(
             .closeChild(
                 workflowID: id, parent: parent, policy, hasTimedOut: hasTimedOut, sparesCleanup: sparesCleanup,
-                mayBeRetried: mayBeRetried))
+                mayBeRetried: mayBeRetried, cancelsChildrenFrom: cancelsChildrenFrom))
         guard sparesCleanup, policy == .terminate, let run = try? await recordedRun(RunKey(defaultNamespace, id)),
             run.relations?.parent?.runID == parent, !run.status.isFinished
         else { return }
@@ -28,9 +28,14 @@ extension WorkflowEngine {
             [:])
     }
 
-    package func announceCancellation(of id: String) async throws {
-        var control = WorkflowOperation.ControlRun(workflowID: id, action: .cancel, reason: "")
-        control.isAnnouncement = true
+    /// Cancels a run for a bulk operation, or only announces that.
+    package func cancel(_ id: String, by order: BulkOrder, isAnnouncement: Bool = false) async throws {
+        var control = WorkflowOperation.ControlRun(workflowID: id, action: .cancel, reason: order.reason)
+        control.isAnnouncement = isAnnouncement
+        // A filter by type is about the parents alone.
+        if order.filter.type == nil, environment.context.featureLevel.agreed >= FeatureLevel.release4 {
+            control.cancelsChildrenFrom = order.filter.createdBefore ?? 0
+        }
         _ = try await apply(.controlRun(control), to: id)
     }
 

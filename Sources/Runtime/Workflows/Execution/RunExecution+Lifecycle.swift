@@ -14,13 +14,28 @@ extension RunExecution {
 
     /// Whether the execution was drained or has paused itself, and left no step running.
     package var hasStoppedInOrder: Bool {
-        state.withLock { $0.lifecycle.hasStoppedInOrder && $0.lifecycle.assignedTasks.isEmpty }
+        state.withLock { $0.lifecycle.hasStoppedInOrder && $0.lifecycle.dispatchedSteps.isEmpty }
     }
 
-    /// A task counts as running only from here on. Call this before its assignment is recorded.
-    package func noteAssignment(of task: StepKey) { state.withLock { _ = $0.lifecycle.assignedTasks.insert(task) } }
+    /// A task or a job's request counts as running only from here on.
+    /// - Parameter hasGracePeriod: whether a hold or a handover waits for this attempt. A pause does not.
+    package func noteDispatch(of step: StepKey, hasGracePeriod: Bool = false) {
+        state.withLock { state in
+            state.lifecycle.dispatchedSteps.insert(step)
+            if hasGracePeriod { state.scheduler.grantGracePeriod(to: RecordKey(.step, step)) }
+        }
+    }
 
-    /// The same has happened on the worker that ran the function.
+    /// The attempt has had no effect after all.
+    package func withdrawDispatch(of step: StepKey) {
+        state.withLock { state in
+            state.lifecycle.dispatchedSteps.remove(step)
+            state.scheduler.endGracePeriod(of: RecordKey(.step, step))
+        }
+        executor.wake()
+    }
+
+    /// The function has stopped on its worker with no step running.
     package func noteStopInOrder() { state.withLock { $0.lifecycle.hasStoppedInOrder = true } }
 
     /// From here on, the execution records nothing and delivers nothing.
@@ -29,7 +44,7 @@ extension RunExecution {
             if !state.isOver, state.lifecycle.isDraining || state.lifecycle.mismatch != nil,
                 state.lifecycle.isFunctionHere
             {
-                state.lifecycle.hasStoppedInOrder = !state.scheduler.hasRunningStepBesidesTasks
+                state.lifecycle.hasStoppedInOrder = !state.scheduler.hasRunningLocalStep
             }
             let handlers = state.lifecycle.end(isTerminated: isTerminated)
             // Both may retain the execution.

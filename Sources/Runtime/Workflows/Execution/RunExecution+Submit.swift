@@ -37,15 +37,15 @@ extension RunExecution {
         _ done: (@Sendable (OperationResult) -> Void)?
     ) {
         forward(operation) { [self] result in
-            let hasTasks = state.withLock { state in
+            let hasDispatched = state.withLock { state in
                 state.eviction.closeCommand()
-                return !state.lifecycle.assignedTasks.isEmpty
+                return !state.lifecycle.dispatchedSteps.isEmpty
             }
             switch result {
             case .success(let result):
                 switch operation {
                 case .finishRun(let finish) where !result.hasMore: reportEnd(finish.result, result.unreceivedCount)
-                case .recordStep(let record) where hasTasks || record.effort.attempt > 1:
+                case .recordStep(let record) where hasDispatched || record.effort.attempt > 1:
                     noteAttempt(at: record.step, nil)
                 case .recordFailure(let record): noteAttempt(at: record.step, record.failed)
                 default: break
@@ -57,7 +57,10 @@ extension RunExecution {
     }
 
     private func noteAttempt(at step: StepKey, _ failed: StepFailure?) {
-        state.withLock { _ = $0.lifecycle.assignedTasks.remove(step) }
+        state.withLock { state in
+            guard state.lifecycle.dispatchedSteps.remove(step) != nil, failed?.delay != nil else { return }
+            state.scheduler.endGracePeriod(of: RecordKey(.step, step))
+        }
         let id = key.workflowID.text
         guard let runs = environment.context.tools.get(RetryingRuns.self) else {
             return

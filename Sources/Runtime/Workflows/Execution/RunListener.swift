@@ -38,6 +38,9 @@ extension RunExecution: RunListener {
         let now = environment.loop.now
         let foreign = state.withLock { state in
             state.eviction.touch(at: now)
+            if !state.lifecycle.dispatchedSteps.isEmpty, record.kind == .step {
+                state.lifecycle.dispatchedSteps.remove(record.key)
+            }
             if record.key == StepKey.endRequest, case .value(let value) = known.outcome {
                 state.scheduler.cancellation.record(try? environment.codec.decode(value), at: known.place.time)
             } else if record.kind == .step, recorded.relations?.number(of: record.key) != nil {

@@ -85,4 +85,21 @@ struct BulkFamilyTests {
             }
         }
     }
+
+    @Test("a child that starts during a cancellation is cancelled with its parent")
+    func lateChild() async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { number, context in
+            try await context.sleep(for: .seconds(2))
+            return try await context.child(QueueSamples.held, id: "c\(number)", input: 0).result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order, QueueSamples.held]) { simulation in
+            let node = try simulation.node(1)
+            for number in 0..<6 { try await node.start(order, id: "p\(number)", input: number) }
+            var request = BulkRequest(.cancel, WorkflowFilter())
+            request.rate = 1
+            _ = try await node.bulk.wait(for: node.bulk.start(request).id)
+            await simulation.advance(by: .seconds(3))
+            #expect(try await node.describe("c5").info.status == .cancelled)
+        }
+    }
 }

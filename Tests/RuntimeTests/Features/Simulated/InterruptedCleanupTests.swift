@@ -242,28 +242,35 @@ struct InterruptedCleanupTests {
         #expect(log.lines.count { $0 == "run failed" } == (isNew ? 3 : 1))
     }
 
-    @Test("a paused child that an aborted bulk cancellation has marked is reported, compensates, and is retried")
-    func markedChild() async throws {
+    @Test(
+        "a paused child is reported, compensates, and starts over unless a bulk cancellation has marked it",
+        arguments: [false, true])
+    func markedChild(isMarked: Bool) async throws {
         let payment = payment { _ in }
-        let parent = failingParent(of: payment)
+        let parent = failingParent(of: payment, isMarked ? .terminate : .cancel)
         try await simulate([parent, payment]) { simulation in
             let node = try simulation.node(1)
             try await node.start(parent, id: "p", input: 0)
             await simulation.advance(by: .seconds(1))
             let order = BulkOrder(action: .cancel, filter: WorkflowFilter(), reason: "", signal: nil)
-            _ = try await node.running().router.perform(AnnounceCancellation(id: "c", order: order), on: "c")
+            if isMarked {
+                _ = try await node.running().router.perform(AnnounceCancellation(id: "c", order: order), on: "c")
+            }
             try await node.control("c", .pause)
             await simulation.advance(by: .seconds(3))
-            #expect(try await node.describe("c").warnings?.contains { $0.hasPrefix("its parent has ended") } == true)
+            func warns(_ id: String, _ text: String) async throws -> Bool {
+                try await node.describe(id).warnings?.contains { $0.hasPrefix(text) } == true
+            }
+            #expect(try await warns("c", "its parent has ended") == isMarked)
             try await node.control("p", .retry)
             await simulation.advance(by: .seconds(120))
-            #expect(try await node.describe("p").warnings?.contains { $0.hasPrefix("the retry waits") } == true)
+            #expect(try await warns("p", "the retry waits") == !isMarked)
             try await node.control("c", .resume)
             await simulation.advance(by: .seconds(15))
             #expect(try await node.describe("c").warnings?.isEmpty != false)
         }
-        #expect(effects.lines == ["charge", "refund", "charge"])
-        for text in ["outlives its parent", "the retry waits"] { #expect(log.lines.count { $0.contains(text) } == 1) }
+        #expect(effects.lines == ["charge", "refund"] + (isMarked ? [] : ["charge"]))
+        #expect(log.lines.count { $0.contains(isMarked ? "outlives its parent" : "the retry waits") } == 1)
     }
 
     @Test("terminating a run that its parent has cancelled terminates its cancelled children")

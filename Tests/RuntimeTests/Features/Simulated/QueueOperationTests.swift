@@ -421,12 +421,6 @@ struct QueueOperationTests {
             #expect(queues?.first?.oldestSeconds == 20)
         }
     }
-}
-
-extension Node {
-    fileprivate func problemCodes() async throws -> [FleetProblem.Code] {
-        try await facts(maxAge: .zero).problems.map(\.code)
-    }
 
     @Test("a debounced start supersedes another one at an admission limit")
     func debounceAtLimit() async throws {
@@ -438,5 +432,11 @@ extension Node {
             for id in ["a", "b"] { try await node.start(QueueSamples.held, id: id, input: 0, options: options) }
             #expect(try await node.describe("a").info.status == .cancelled)
         }
+    }
+}
+
+extension Node {
+    fileprivate func problemCodes() async throws -> [FleetProblem.Code] {
+        try await facts(maxAge: .zero).problems.map(\.code)
     }
 }

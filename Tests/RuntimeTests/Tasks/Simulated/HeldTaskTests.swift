@@ -208,4 +208,15 @@ struct HeldTaskTests {
             }
         }
     }
+
+    @Test("a hold names a paused run whose task is still running", arguments: [false, true])
+    func namedAfterPause(onWorker: Bool) async throws {
+        try await withTask(onWorker: onWorker) { simulation, node, _ in
+            try await node.control("r", .pause)
+            await simulation.advance(by: .seconds(2))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(3))
+            #expect(try await node.holdStatus().interruptedRuns == ["r"])
+        }
+    }
 }

@@ -244,7 +244,7 @@ struct ChildSimulationTests {
         func check() throws { if !isDone.withLock({ $0 }) { throw Broken() } }
     }
 
-    @Test("a retried parent gets the result of its child, which starts over if the parent's failure cancelled it")
+    @Test("a retried parent gets the result of its child, even if the parent's failure cancelled it")
     func retries() async throws {
         for isAbandoned in [true, false] {
             let repair = Repair()

@@ -52,7 +52,7 @@ package final class DeliveryDesk: Sendable {
     /// - Returns: nil where there was no room, or no turn for long: the job is put off.
     /// - Throws: `CancellationError`.
     func deliver(
-        _ delivery: DeliveryGate.Delivery, within limit: Duration = waitMax, _ request: () -> OutgoingRequest
+        _ delivery: DeliveryGate.Delivery, within limit: Duration = waitMax, _ request: () throws -> OutgoingRequest
     ) async throws -> Exchange? {
         guard let ticket = try await turn(delivery, within: limit) else { return nil }
         var exchange: Exchange?

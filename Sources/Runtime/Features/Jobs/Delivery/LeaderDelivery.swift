@@ -33,8 +33,10 @@ package struct LeaderDelivery: Sendable {
     }
 
     /// As `DeliveryDesk.deliver`; `request` is made anew each time that it is offered.
+    /// - Parameter declined: called when the leader has not sent an offered request.
     func deliver(
-        _ delivery: DeliveryGate.Delivery, in group: GroupID, _ request: () -> OutgoingRequest
+        _ delivery: DeliveryGate.Delivery, in group: GroupID, _ request: () throws -> OutgoingRequest,
+        declined: () -> Void
     ) async throws -> DeliveryDesk.Exchange? {
         let end = desk.loop.now.advanced(by: DeliveryDesk.waitMax)
         // The turn at this node's own gate bounds how many requests it offers to the leader at a time.
@@ -46,6 +48,7 @@ package struct LeaderDelivery: Sendable {
                 isUp = exchange.isUp
                 return exchange
             }
+            if reply != nil { declined() }
             // This node's breaker follows the leader's, so that jobs of a destination that is down take no places here.
             if reply?.isDown == true { isUp = false } else { try await desk.loop.sleep(for: Self.pause) }
         }

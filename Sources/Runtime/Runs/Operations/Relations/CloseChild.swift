@@ -14,16 +14,18 @@ extension RelationOperation {
         var sparesCleanup: Bool
         /// Whether an operator can reopen the parent. From `FeatureLevel.release4` on.
         var mayBeRetried: Bool
+        /// The parent's `RunRelations.cancelsChildrenFrom`.
+        var cancelsChildrenFrom: Int64
     }
 
     package static func closeChild(
         workflowID: String, parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool = false,
-        sparesCleanup: Bool = false, mayBeRetried: Bool = false
+        sparesCleanup: Bool = false, mayBeRetried: Bool = false, cancelsChildrenFrom: Int64 = 0
     ) -> RelationOperation {
         .closeChild(
             CloseChild(
                 workflowID: workflowID, parent: parent, policy: policy, hasTimedOut: hasTimedOut,
-                sparesCleanup: sparesCleanup, mayBeRetried: mayBeRetried))
+                sparesCleanup: sparesCleanup, mayBeRetried: mayBeRetried, cancelsChildrenFrom: cancelsChildrenFrom))
     }
 }
 
@@ -37,6 +39,7 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         writer.bool(11, hasTimedOut)
         writer.bool(12, sparesCleanup)
         writer.bool(13, mayBeRetried)
+        writer.signed(14, cancelsChildrenFrom)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -46,7 +49,8 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         }
         self.init(
             workflowID: fields.address.workflowID, parent: fields.address.runID, policy: policy,
-            hasTimedOut: fields.hasTimedOut, sparesCleanup: fields.sparesCleanup, mayBeRetried: fields.mayBeRetried)
+            hasTimedOut: fields.hasTimedOut, sparesCleanup: fields.sparesCleanup, mayBeRetried: fields.mayBeRetried,
+            cancelsChildrenFrom: fields.cancelsChildrenFrom)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -59,8 +63,13 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         if run.isTimedOut { return OperationResult(wasDone: true) }
         let reason = "its parent has ended"
         var policy = policy
+        state.cancelChildren(of: key, from: cancelsChildrenFrom)
+        // A retry of the parent leaves a child alone that an operator has cancelled, or was about to.
+        let isSelected =
+            run.expectsCancellation || cancelsChildrenFrom != 0 && !run.existed(before: cancelsChildrenFrom)
+        let isCancelled = run.cancellation != nil || isSelected
         if sparesCleanup, policy == .terminate {
-            if run.cancellation != nil || run.expectsCancellation {
+            if isCancelled {
                 policy = .cancel
                 if run.steps[ReplayMarker.spared.key] == nil {
                     state.update(key) { $0.record(Array("true".utf8), as: ReplayMarker.spared.key, context) }
@@ -69,10 +78,10 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
                 return OperationResult()
             }
         }
-        if hasTimedOut, policy != .abandon, run.cancellation == nil {
+        if hasTimedOut, policy != .abandon, !isCancelled {
             state.update(key) { $0.isClosedByParentsTimeout = true }
         }
-        if policy != .abandon, run.cancellation == nil, context.featureLevel >= FeatureLevel.release3 {
+        if policy != .abandon, !isCancelled, context.featureLevel >= FeatureLevel.release3 {
             state.update(key) { $0.withRelations { $0.isClosedByParent = true } }
         }
         if context.featureLevel >= FeatureLevel.release4, policy != .abandon, let gate = run.gate,

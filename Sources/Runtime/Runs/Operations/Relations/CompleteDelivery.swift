@@ -55,7 +55,9 @@ extension RelationOperation.CompleteDelivery: ReplicatedOperation {
             guard mayAsk, let value else { return }
             run.record(value, as: step, context)
             if message.fingerprint != 0 { run.steps.update(step) { $0.fingerprint = message.fingerprint } }
-            if run.isStoppedByTimeout, message.createdAt < run.cancellation?.requestedAt ?? .min {
+            if run.isStoppedByTimeout || run.relations?.isKeptForParent == true,
+                message.createdAt < run.cancellation?.requestedAt ?? .min
+            {
                 run.mark(.sentEarlier, step, context)
             }
             answered = step

@@ -56,6 +56,7 @@ struct RelationFields {
     private(set) var hasTimedOut = false
     private(set) var sparesCleanup = false
     private(set) var mayBeRetried = false
+    private(set) var cancelsChildrenFrom: Int64 = 0
     private(set) var child = StepKey("", 0)
     private(set) var parent: RunRelations.Parent?
 
@@ -83,6 +84,7 @@ struct RelationFields {
             case 11: hasTimedOut = try reader.bool()
             case 12: sparesCleanup = try reader.bool()
             case 13: mayBeRetried = try reader.bool()
+            case 14: cancelsChildrenFrom = try reader.signed()
             default: throw reader.unknownField(in: "\(operation)")
             }
         }

@@ -41,7 +41,11 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
         }
         guard known.retry ?? 0 < parent.retry ?? 0 else { return OperationResult(wasDone: true) }
         let wasClosed = run.relations?.isClosedByParent == true
-        guard run.status.isFinished || !wasClosed && !run.isTimedOut, !run.isClosingChildrenAfterTimeout else {
+        // A cancelled child that has undone nothing continues as after a timeout. Starting over would repeat its steps.
+        let continues = wasClosed && run.relations?.isKeptForParent == true && run.isCancelledWithoutCleanup
+        guard run.status.isFinished || !wasClosed && !run.isTimedOut, !run.isClosingChildrenAfterTimeout,
+            !(continues && run.isClosingChildren)
+        else {
             throw Refused(.notYet, "workflow '\(workflowID)' is still cleaning up after its cancellation")
         }
         state.update(key) { run in
@@ -51,6 +55,9 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
         if run.relations?.isKeptForParent == true { state.transition(key) { $0.relations?.isKeptForParent = false } }
         switch run.status {
         case .running, .parked, .paused, .continued: break
+        case .cancelled where continues:
+            state.update(key) { $0.isClosedByParentsTimeout = true }
+            try state.retry(key, context)
         case .failed where run.planForRetry?.isCompensated != true: try state.retry(key, context)
         case _ where run.status != .failed && run.planAfterTimeout?.isCompensated == false:
             try state.retry(key, context)

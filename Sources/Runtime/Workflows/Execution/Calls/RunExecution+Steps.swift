@@ -158,7 +158,7 @@ extension RunExecution {
             call.undoCause != nil && followsRelease4 && recorded.begunAt(of: step) == nil
             && recorded.attempts[step] == nil
         traits.hasResult = call.hasResult?(step) == true
-        traits.isTask = call.hasResult != nil
+        traits.awaitsDispatch = call.policy?.awaitsDispatch == true
         guard recorded.interruptedAt != 0, !Task.isCancelled else { return traits }
         let tried = recorded.attempts[step]
         traits.wasInDoubt = tried != nil && recorded.steps[ReplayMarker(.inDoubt, RecordKey(.step, step)).key] != nil

@@ -48,8 +48,8 @@ struct PendingCall {
         var hasResult = false
         /// Whether a pause or a shutdown waits for the step.
         var hasGracePeriod = true
-        /// Only the run's owner knows whether such a step has reached a worker.
-        var isTask = false
+        /// Only the run's owner knows whether such a step has reached its worker or receiver.
+        var awaitsDispatch = false
         /// The step is in doubt and has a retry policy, which the run's cancellation does not cut short.
         var keepsRetrying = false
         /// An earlier execution has found the step in doubt.

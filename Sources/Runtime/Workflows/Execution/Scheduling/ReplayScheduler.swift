@@ -349,6 +349,14 @@ extension ReplayScheduler {
 
     mutating func endGracePeriod(of step: RecordKey) { calls.update(step) { $0.traits.hasGracePeriod = false } }
 
+    func isSentRequest(_ step: RecordKey) -> Bool {
+        calls[step].map { $0.traits.awaitsDispatch && $0.traits.hasGracePeriod } ?? false
+    }
+
+    mutating func grantGracePeriod(to step: RecordKey) {
+        if !isFrozen { calls.update(step) { $0.traits.hasGracePeriod = true } }
+    }
+
     /// Whether a step has begun an attempt that is not recorded.
     var hasRunningStep: Bool {
         var found = false
@@ -356,8 +364,8 @@ extension ReplayScheduler {
         return found
     }
 
-    var hasRunningStepBesidesTasks: Bool {
-        calls.members.contains { $0.value.isRunningStep && !$0.value.traits.isTask }
+    var hasRunningLocalStep: Bool {
+        calls.members.contains { $0.value.isRunningStep && !$0.value.traits.awaitsDispatch }
     }
 
     mutating func exemptFromSweeps(_ step: RecordKey) { calls.update(step) { $0.sweeps = 2 } }
@@ -523,6 +531,10 @@ extension ReplayScheduler {
 
     /// Only records still start, because a running step's own writes may be queued behind them.
     private mutating func nextWhileFrozen(deliversTimers: Bool) -> Action {
+        // A job ends with its request. Left open, a delivered one could be cancelled.
+        if openReads == 0, !cancellation.isPending, let first = ready.first, isSentRequest(first.value) {
+            return deliver(first.value)
+        }
         // A timeout has to reach the step that it cancels, and so do the outcomes before it.
         if deliversTimers, openReads == 0, !cancellation.isPending, !isHoldingMessages, let first = ready.first,
             ready.elements.contains(where: { $0.value.kind == .sleep }), hasStepsToFinish

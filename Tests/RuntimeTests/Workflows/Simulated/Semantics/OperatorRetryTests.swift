@@ -104,9 +104,7 @@ import Testing
                 try await context.child(child, input: $0, whenParentEnds: policy).result()
             }.get()
         }
-        // A cancelled child has cleaned up, so it starts over.
-        let again = policy == .cancel ? ["begin 20"] : []
-        #expect(world.effects.sorted() == ["begin 1", "begin 20"] + again + ["end 1", "end 1 failed", "end 20"])
+        #expect(world.effects.sorted() == ["begin 1", "begin 20", "end 1", "end 1 failed", "end 20"])
     }
 
     @Test("a retry calls an object again that rejected the call")
