@@ -82,6 +82,8 @@ class Execution(WorkflowLoop):
         self._leftovers: set[Branch] | None = None
         #: The tasks that have failed or were cancelled before `end`, and the exceptions of those that it unwinds.
         self._raisers: list[weakref.ref[Branch]] = []
+        #: By failed call, `Branch.unseen` of the tasks whose outcomes its exception has hidden.
+        self._siblings: dict[int, list[list[int]]] = {}
         self._last_errors: list[BaseException] = []
         self._is_silent = False
         #: What the application was handling when this turn began, and what a signal has raised since.
@@ -225,6 +227,13 @@ class Execution(WorkflowLoop):
             raise WorkflowCodeError("a query handler, a predicate or a callback cannot make workflow calls")
         if self.has_heard:
             self.note_handling(branch)
+        if (problem := sys.exception()) is None:
+            branch.unwinding = 0
+        elif not isinstance(problem, asyncio.CancelledError):
+            call = _failures.origin(problem, 0)[0]
+            if call and not _cleanup.is_running():
+                branch.handled = call
+            branch.unwinding = 0 if call == branch.handled else call
         return branch
 
     def call(self, kind: int, name: str = "", options: bytes = b"", payload: bytes = b"") -> Call:
@@ -438,6 +447,7 @@ class Execution(WorkflowLoop):
             self.post(frames.EXIT, scope.number)
             return
         bug = None if self.has_failed else _failures.bug(problem)
+        siblings = self._unhandled(problem) if scope is self.root else b""
         problem = _failures.decisive(problem)
         cause, is_unchanged = _failures.origin(problem, self.last_expired)
         needs_stack = (self.is_replaying or bug is not None) and not self._is_silent
@@ -449,7 +459,20 @@ class Execution(WorkflowLoop):
         flags = frames.UNCHANGED if is_unchanged and not (is_revised and _failures.needs_new_record(problem)) else 0
         has_value = is_revised or _error_classes.is_registered_itself(problem)
         payload = _failures.describe(problem, stack, bug is not None, has_value)
-        self.post(frames.THROW, scope.number, cause, flags, payload=payload)
+        self.post(frames.THROW, scope.number, cause, flags, options=siblings, payload=payload)
+
+    def note_siblings(self, problem: BaseException, tasks: list[Any]) -> None:
+        if call := _failures.origin(problem, 0)[0]:
+            self._siblings.setdefault(call, []).extend(task.unseen for task in tasks if isinstance(task, Branch))
+
+    def _unhandled(self, problem: BaseException) -> bytes:
+        """Returns the options that make a retry redo the failures that the function's exception has hidden."""
+        pending = _failures.origins(problem)
+        calls = set()
+        while pending:
+            calls.add(call := pending.pop())
+            pending += [each for unseen in self._siblings.pop(call, ()) for each in unseen]
+        return options(siblings=",".join(map(str, sorted(calls)))) if len(calls) > 1 else b""
 
     def branch_ended(self, branch: Branch) -> None:
         super().branch_ended(branch)
@@ -458,6 +481,11 @@ class Execution(WorkflowLoop):
             return
         if branch.cancelled() or branch._exception is not None:
             self._raisers.append(weakref.ref(branch))
+            if branch.cancelled() and branch.unwinding:
+                branch.unseen.append(branch.unwinding)
+            elif branch._exception is not None and not branch.is_in_failed_group:
+                # A TaskGroup raises its failures itself, and `except*` may handle some.
+                branch.unseen += _failures.origins(branch._exception)
         if branch._exception is not None:
             _failures.make_printable(branch._exception)
             self._note_interrupt(branch._exception)

@@ -268,6 +268,11 @@ def origin(problem: BaseException, last_expired: int) -> tuple[int, bool]:
     return 0, False
 
 
+def origins(problem: BaseException) -> list[int]:
+    """Returns the failed calls behind an exception, or behind the members of a group."""
+    return [call for leaf in _leaves(problem) if (call := origin(leaf, 0)[0])]
+
+
 def make_printable(problem: BaseException) -> None:
     """Keeps `traceback` from asking an exception's `__getattr__` for its notes, which may raise anything."""
     for link in chain(problem):

@@ -67,6 +67,10 @@ class _OrderedGathering(_Gathering):  # type: ignore[misc]
     def __hash__(self) -> int:
         return self.number
 
+    def set_exception(self, problem: Any) -> None:
+        self.get_loop().note_siblings(problem, self._children)
+        super().set_exception(problem)
+
 
 def _order_gathering(future: Any, *arguments: Any, **keywords: Any) -> None:
     _init_gathering(future, *arguments, **keywords)
@@ -124,9 +128,14 @@ class Branch(asyncio.Task[Any]):
     #: The engine started this task for a scope, and decides when to cancel it.
     is_scope = False
     _reason: tuple[object, ...] = ()
+    #: The failed call that this task cleans up after, and the last one that it has handled.
+    unwinding = handled = 0
+    is_in_failed_group = False
 
     def __init__(self, coroutine: Any, loop: "WorkflowLoop", name: str | None, context: Context | None) -> None:
         self._watchers: list[tuple[object, Branch]] = []
+        #: The failed calls that have ended this task, until code reads its outcome.
+        self.unseen: list[int] = []
         super().__init__(coroutine, loop=loop, name=name, context=context)
 
     def __hash__(self) -> int:
@@ -135,8 +144,13 @@ class Branch(asyncio.Task[Any]):
         return self.number or id(self) >> 4
 
     def cancel(self, msg: Any = None) -> bool:
+        loop = cast(WorkflowLoop, self.get_loop())
+        if self.unwinding and not loop.waits_in_cleanup(self):
+            self.unwinding = 0
         if not self.done() and (problem := _failure_of_group(sys._getframe().f_back, self)) is not None:
-            cast(WorkflowLoop, self.get_loop()).group_failed(problem)
+            loop.group_failed(problem)
+            self.is_in_failed_group = True
+            loop.note_siblings(problem, [self])
             if _is_run_cancelled(problem):
                 return self.cancel_after_cleanup()
         self.was_cancelled = self.was_cancelled or not self.done()
@@ -241,6 +255,8 @@ class Branch(asyncio.Task[Any]):
         return super().exception()
 
     def _tell_reader(self) -> None:
+        if self.unseen and asyncio.current_task(self.get_loop()) is not None:
+            self.unseen.clear()
         has_news = self.has_heard or self._missed is not None
         if has_news and self.done() and isinstance(reader := asyncio.current_task(self.get_loop()), Branch):
             self._watchers.append((None, reader))
@@ -343,6 +359,9 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
     def is_in_cleanup(self) -> bool:
         """Whether the running task is in cleanup code."""
         return False
+
+    def note_siblings(self, problem: BaseException, tasks: list[Any]) -> None:
+        """Receives the tasks whose outcomes an exception hides."""
 
     def waits_in_cleanup(self, branch: Branch) -> bool:
         """Whether a suspended task is in cleanup code, or works for such code."""

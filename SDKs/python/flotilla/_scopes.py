@@ -286,6 +286,9 @@ async def map(
         problems.clear()
         wrappers.clear()
     results = list(enumerate(outcome["results"]))
+    first = next((outcome_of(branches[index]) for index, result in results if result is False), None)
+    if outcome["end"] == "tooManyFailed" and first is not None:
+        execution.note_siblings(first, [branches.get(index) for index, result in results if result is None])
     return MapResults(
         {index: branches[index].result() for index, result in results if result},
         {

@@ -71,6 +71,8 @@ struct CallMatcher {
     private var replaced: Set<RecordKey> = []
     /// The times of each retried failure and of its retry.
     private(set) var retries: [(failedAt: Int64, retriedAt: Int64)] = []
+    /// The steps that were recorded between such a failure and its retry, by name and in order.
+    private var failedPath: [ByteText: ArraySlice<RecordKey>] = [:]
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private(set) var takenByPosition:
@@ -165,6 +167,37 @@ struct CallMatcher {
             func rank(_ key: RecordKey) -> (Int64, StepKey) { (hasOneName ? 0 : unclaimed[key]?.time ?? 0, key.key) }
             records[fingerprint] = keys.sorted { rank($0) < rank($1) }[...]
         }
+        guard !retries.isEmpty else { return }
+        let keys = unclaimed.filter { $0.key.kind == .step && retryTime(after: $0.value, at: .max) != nil }.keys
+        failedPath = Dictionary(grouping: keys.sorted { $0.key < $1.key }, by: \.key.name).mapValues { $0[...] }
+    }
+
+    private func retryTime(after record: Record, at position: Int64) -> Int64? {
+        retries.filter { $0.failedAt <= position && $0.failedAt < record.time && record.time < $0.retriedAt }.map(
+            \.retriedAt
+        ).min()
+    }
+
+    /// Returns the fingerprint to look for. After a retry, equal calls overlap differently, so their ordinals differ.
+    private mutating func expectedFingerprint(of call: UInt64, _ ordinal: UInt64, _ name: ByteText, at position: Int64)
+        -> UInt64
+    {
+        let own = Fingerprint.mix(call, ordinal: ordinal)
+        guard !failedPath.isEmpty, let keys = failedPath[name]?.drop(while: { unclaimed[$0] == nil }) else {
+            return own
+        }
+        failedPath[name] = keys
+        let exact = first(own).flatMap { unclaimed[$0]?.time } ?? .max
+        if retries.allSatisfy({ exact < $0.retriedAt }) { return own }
+        for key in keys {
+            // A record from after the retry must not change this choice in a replay.
+            if let record = unclaimed[key], Fingerprint.isMix(record.fingerprint, of: call),
+                let retriedAt = retryTime(after: record, at: position), exact >= retriedAt
+            {
+                return record.fingerprint
+            }
+        }
+        return own
     }
 
     // MARK: Open calls
@@ -278,7 +311,7 @@ extension CallMatcher {
     /// Matches a step, a child's start or a signal to another run.
     mutating func matchStep(_ call: UInt64, cursor: inout StepKey, at position: HistoryPosition) -> Decision {
         let ordinal = ordinals[call]?.next ?? 0
-        let fingerprint = Fingerprint.mix(call, ordinal: ordinal)
+        let fingerprint = expectedFingerprint(of: call, ordinal, cursor.name, at: position.ofWaits)
         let decision = hasRecords ? choose(call, fingerprint, cursor: cursor, at: position) : .take(cursor)
         guard case .take(let step, var marker, _) = decision else { return decision }
         let key = RecordKey(.step, step)

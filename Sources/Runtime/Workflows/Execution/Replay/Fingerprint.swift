@@ -39,6 +39,12 @@ enum Fingerprint {
         fingerprint &+ (ordinal &* 0x9E37_79B9_7F4A_7C15) << 2
     }
 
+    /// Whether `mix` gives the fingerprint for a small ordinal. The factor is the inverse of the one there.
+    static func isMix(_ fingerprint: UInt64, of call: UInt64) -> Bool {
+        let scaled = (fingerprint &- call) &* 0xF1DE_83E1_9937_733D
+        return scaled & 3 == 0 && scaled < 1 << 18
+    }
+
     static func isUndo(_ fingerprint: UInt64) -> Bool { fingerprint & 1 == 1 }
 }
 

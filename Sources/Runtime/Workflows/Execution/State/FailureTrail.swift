@@ -62,6 +62,18 @@ struct FailureTrail {
         add(joined)
     }
 
+    /// `error` has hidden the failures of other branches, which nothing has handled. Those that were compensated stay.
+    mutating func join(siblings: [any Error], to error: any Error) {
+        let undoneAt = compensations.last?.order ?? 0
+        func isPlain(_ error: any Error) -> Bool {
+            guard let index = byAddress[SwiftRuntime.identity(of: error)] else { return false }
+            return !entries[index].isOfUndo && entries[index].order > undoneAt
+        }
+        guard isPlain(error) else { return }
+        let causes = [error] + siblings.filter { isPlain($0) && ($0 as? WorkflowError)?.code != .outcomeUnknown }
+        join(error, causes: causes)
+    }
+
     /// Returns what a retry does after the body has thrown `error`.
     func plan(after error: any Error) -> RetryPlan {
         let index = mutated(.retriesHandledFailure) ? entries.indices.last : index(of: error)
@@ -122,6 +134,10 @@ extension RunExecution {
     package func joinFailures(_ causes: [any Error], as error: any Error) -> any Error {
         state.withLock { $0.failures.join(error, causes: causes) }
         return error
+    }
+
+    package func joinSiblings(_ siblings: [any Error], to error: any Error) {
+        if followsRelease4 { state.withLock { $0.failures.join(siblings: siblings, to: error) } }
     }
 
     /// Notes the first step of each enclosing `compensating` scope, which is where a fork would start it over.

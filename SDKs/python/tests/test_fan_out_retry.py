@@ -1,0 +1,71 @@
+"""An operator's retry of branches that have failed together."""
+
+import asyncio
+
+import pytest
+
+import flotilla
+from flotilla.testing import replay
+from support import node_with, until
+
+pytestmark = pytest.mark.flotilla
+
+BRANCHES = 3
+
+
+async def with_gather(branch):
+    await asyncio.gather(*(branch(number) for number in range(BRANCHES)))
+
+
+async def with_group(branch):
+    async with asyncio.TaskGroup() as group:
+        for number in range(BRANCHES):
+            group.create_task(branch(number))
+
+
+async def with_map(branch):
+    (await flotilla.map(branch, range(BRANCHES))).get()
+
+
+@pytest.mark.parametrize("fan_out", [with_gather, with_group, with_map])
+@pytest.mark.parametrize("handles", [False, True])
+async def test_one_retry_redoes_the_failures_that_no_branch_has_handled(fan_out, handles):
+    shipped, releases = [], []
+    is_down = True
+
+    @flotilla.step
+    async def ship(number: int) -> None:
+        if is_down:
+            raise ValueError("down")
+        shipped.append(number)
+
+    @flotilla.step
+    async def release() -> None:
+        async def have_all_failed():
+            return len(releases) >= BRANCHES
+
+        releases.append(1)
+        await until(have_all_failed)
+
+    async def branch(number):
+        try:
+            await ship(number)
+        except flotilla.StepFailed:
+            if not handles or number != 1:
+                raise
+        finally:
+            await release()
+
+    @flotilla.workflow
+    async def order() -> None:
+        await fan_out(branch)
+
+    async with node_with(order) as node:
+        run = await node.start(order)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        is_down = False
+        await run.retry()
+        await asyncio.wait_for(run.result(), 60)
+        await replay([order], await run.history())
+    assert sorted(shipped) == ([0, 2] if handles else [0, 1, 2])
