@@ -20,18 +20,24 @@ enum FleetCommands {
             let busy = nodes(status["busyNodes"]) ?? (misses < 5 ? nodes(status["unreachableNodes"]) : nil)
         {
             misses = nodes(status["busyNodes"]) == nil ? misses + 1 : 0
-            progress.update("Waiting for running steps and services on node \(busy)")
+            let ids = status["interruptedRuns"]?.elements.compactMap(\.text).prefix(3).joined(separator: ", ")
+            progress.update(
+                "Waiting for running steps and services on node \(busy)"
+                    + (ids.map { "; cut off so far: \($0.printable)" } ?? ""))
             try await Task.sleep(for: .milliseconds(200))
             status = try client.get("/v1/fleet/hold")
         }
         guard status["isHeld"] == .bool(true) else { throw CommandError("the fleet was resumed in the meantime") }
         progress.line("The fleet is on hold. It answers reads, and runs nothing until 'flotilla fleet resume'.")
+        if let busy = nodes(status["busyNodes"]) {
+            progress.line("Steps or services are still finishing on node \(busy).")
+        }
         if let ids = status["interruptedRuns"]?.elements.compactMap(\.text) {
             progress.line(
                 "Steps were cut off, and may have had their effects, in runs such as: \(ids.joined(separator: ", ").printable)"
             )
             progress.line(
-                "On a worker, a step that ignores cancellation may still be running. Kill the worker to end it.")
+                "A task, or a step that ignores cancellation, may still be running. Kill its process to end it.")
         }
         guard let unreachable = nodes(status["unreachableNodes"]) else { return }
         progress.line(

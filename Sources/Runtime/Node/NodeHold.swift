@@ -32,7 +32,7 @@ extension Node {
             case true?: break
             }
         }
-        guard status.busyNodes.isEmpty, view.featureLevel >= FeatureLevel.release4 else { return status }
+        guard view.featureLevel >= FeatureLevel.release4 else { return status }
         let reachable = view.nodes.keys.filter { !status.unreachableNodes.contains($0.rawValue) }
         var ids: Set<String> = []
         for (node, reply) in await services.askEach(reachable, { _ in ListInterruptedRuns() }) {
@@ -98,7 +98,8 @@ extension NodeServices {
     var interruptedRunsAnswer: NodeAnswer {
         NodeAnswer(to: ListInterruptedRuns.self) { [engines, features] _ in
             engines.context.interruptedRuns.withLock { $0.sorted() }
-                + features.flatMap(\.continuingRuns).sorted().prefix(EngineContext.interruptedRunsMax)
+                + (engines.unresponsiveRuns + features.flatMap(\.continuingRuns)).sorted().prefix(
+                    EngineContext.interruptedRunsMax)
         }
     }
 

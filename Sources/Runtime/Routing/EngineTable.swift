@@ -124,7 +124,10 @@ package final class EngineTable: Sendable {
 
     package var haveStoppedForHold: Bool {
         isHeld && engines.allSatisfy { !$0.owesHoldRecord && $0.state.withLock { $0.runsOnlyBulkOperations } }
+            && context.interruptedRuns.withLock { $0 }.isDisjoint(with: unresponsiveRuns)
     }
+
+    package var unresponsiveRuns: [String] { engines.flatMap(\.unresponsiveRuns) }
 
     /// Gives running steps their grace period before the node stops. Everything else on the node still works meanwhile.
     /// - Parameter isKilled: ends the wait early.

@@ -20,6 +20,19 @@ extension Run {
         return scopeStart <= startedAt && startedAt < calls.filter(\.isUndo).map(\.time).max() ?? .max
     }
 
+    /// Whether an undo step is unfinished, or so recent that the next one may have no record yet.
+    func isCompensating(at time: Int64) -> Bool {
+        var found = effects.contains { $0.isUndo && time &- $0.time < 3_000_000_000 }
+        func check(_ key: StepKey, _ fingerprint: UInt64) {
+            if !fingerprint.isMultiple(of: 2), outcome(of: RecordKey(.step, key)) == nil, !isArchived(key) {
+                found = true
+            }
+        }
+        attempts.visit { check($0, $1.fingerprint) }
+        for (key, step) in progress { check(key, step.fingerprint) }
+        return found
+    }
+
     /// The steps and child starts that are in memory. The fingerprint of an undo step is odd.
     private var effects: [(time: Int64, isUndo: Bool)] {
         var found: [(time: Int64, isUndo: Bool)] = []

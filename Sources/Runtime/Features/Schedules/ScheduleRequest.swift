@@ -57,10 +57,24 @@ extension ScheduleState {
     /// - Parameter now: a whole second.
     package mutating func apply(_ amendment: ScheduleAmendment, at now: Int64) {
         // An end that is moved must not bring back the firings since the old end.
-        if let until = schedule.until, until < now, amendment.schedule.until != until { last = max(last, now) }
+        if let until = schedule.until, until < now, amendment.schedule.until != until {
+            leaveOut(after: until, through: now)
+        }
         schedule = amendment.schedule
         if amendment.isRescheduled { begin(from: amendment.from, at: now) }
         revision = (revision ?? 0) + 1
+    }
+
+    /// Earlier firings may be overdue, and stay so.
+    private mutating func leaveOut(after start: Int64, through end: Int64) {
+        guard isUpgraded == true, last < start else {
+            last = max(last, end)
+            return
+        }
+        let earlier = (pauses ?? []).filter { $0.start < start }
+        if earlier.last?.end != .max {
+            pauses = earlier + [Pause(start: start, end: max(end, pauses?.last?.end ?? end))]
+        }
     }
 
     /// - Throws: `WorkflowError` with `invalidInput` if the schedule is invalid or would never fire.

@@ -118,6 +118,8 @@ package struct ScheduleKeeper {
             due = plan.due ?? next.map { $0 + state.schedule.jitter(of: $0, state.name) }
             self.state.advance(to: plan.last)
             self.state.skipped += plan.missed
+            // After its last firing, no event would publish this.
+            published.set(self.state)
         }
         let box = Mailbox(.update, ScheduleWorkflow.control.name)
         let retryAt = state.retryAt.flatMap { state.holdsQueue != true && $0 < due ?? .max ? $0 : nil }

@@ -330,9 +330,14 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
         for index in unknown where beats.indices.contains(index) {
             let token = beats[index].token
             // An owner that has just taken the run over may not have come to the task yet.
-            guard await (try? lookUp(token).isAssigned) != false else {
+            let known = try? await lookUp(token)
+            guard known?.isAssigned != false else {
                 gone.append(token)
                 continue
+            }
+            if let run = known?.run, run.info.status != .running || router.engines.context.isFleetHeld.withLock({ $0 })
+            {
+                owned.noteUnattended(token)
             }
             let found = self.owner(of: token)
             if found != owner { moved[found, default: []].append(request.beats[index]) }
@@ -347,6 +352,7 @@ package final class NodeTasks: RunningFeature, TaskOperations, QueuedTaskSource 
     ///   known whether it is on record: the same may be told again.
     package func finishTask(_ token: TaskToken, _ outcome: TaskOutcome?) async throws {
         try await router.unlessIsolated { try await self.deliver(outcome, of: token) }
+        owned.freeSlot(of: token.digest)
     }
 
     private func deliver(_ outcome: TaskOutcome?, of token: TaskToken) async throws {

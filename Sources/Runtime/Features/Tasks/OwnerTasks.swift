@@ -27,8 +27,8 @@ package final class OwnerTasks: Sendable {
         var assignments: [[UInt8]: TaskAssignment] = [:]
         /// What came of them is on record. Workers ask again where they have not heard that.
         var ended: Set<[UInt8]> = []
-        /// The tasks of held or paused runs that workers continue, by their digests.
-        var unattended: [[UInt8]: (number: UInt64, run: String, heardAt: MonotonicTime)] = [:]
+        /// The tasks of held or paused runs that workers continue, by their digests. Only their last owner has their numbers.
+        var unattended: [[UInt8]: (number: UInt64?, run: String, heardAt: MonotonicTime)] = [:]
         var changes = Changes()
     }
 
@@ -191,10 +191,16 @@ package final class OwnerTasks: Sendable {
         state.withLock { $0.unattended[digest] = (number, run, now) }
     }
 
+    /// A worker has reported a task that no execution attends. Its owner may have restarted.
+    func noteUnattended(_ token: TaskToken) {
+        let (now, digest) = (loop.now, token.digest)
+        state.withLock { $0.unattended[digest] = ($0.unattended[digest]?.number, token.workflowID, now) }
+    }
+
     var runsWithUnattendedTasks: [String] { state.withLock { $0.unattended.values.map(\.run) } }
 
     func freeSlot(of digest: [UInt8]) {
-        if let task = state.withLock({ $0.unattended.removeValue(forKey: digest) }) { leave(task.number) }
+        if let number = state.withLock({ $0.unattended.removeValue(forKey: digest) })?.number { leave(number) }
     }
 
     func assign(_ offer: TaskOffer, _ record: TaskRecord) -> TaskAssignment {
@@ -297,7 +303,7 @@ package final class OwnerTasks: Sendable {
         let now = loop.now
         missedPolls.withLock { $0.sweep(at: now) }
         let silent = state.withLock { $0.unattended }.filter { $0.value.heardAt.duration(to: now) > Self.silenceMax }
-        for (digest, _) in silent.sorted(by: { $0.value.number < $1.value.number }) { freeSlot(of: digest) }
+        for (digest, _) in silent.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) { freeSlot(of: digest) }
         for assignment in state.withLock({ Array($0.assignments.values) }) {
             if missedPolls.withLock({ $0.contains(assignment) }) { assignment.tell(.released, now: now) }
             if outage > .zero { assignment.excuse(outage, now: now) }

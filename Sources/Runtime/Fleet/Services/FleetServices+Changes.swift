@@ -99,7 +99,18 @@ extension FleetServices {
                 !$0.isDone && $0.cause == .change && $0.former != nil
             })
         {
-            blueprint.former = earlier
+            // A service that was stopped meanwhile stays so.
+            let stopped = blueprint.services.filter { $0.instances == 0 }
+            var fallback = known
+            fallback.services = earlier.map { old in
+                guard let now = stopped.first(where: { $0.name == old.name }) else { return old }
+                var spec = old
+                (spec.instances, spec.instancesMost, spec.release.minAvailable) = (
+                    0, now.instancesMost, now.release.minAvailable
+                )
+                return spec
+            }
+            blueprint.former = fallback.problems.isEmpty ? fallback.services : earlier
         }
         carryOut(blueprint, isRollback: false, time: time, level: level)
         return true

@@ -6,7 +6,7 @@ public struct HoldStatus: Codable, Hashable, Sendable {
     public var busyNodes: [UInt64] = []
     /// The nodes that did not answer. They stop as soon as they learn of the hold.
     public var unreachableNodes: [UInt64] = []
-    /// The IDs of up to 100 runs whose steps were cut off during the hold, or nil if there are none. Those steps run again
+    /// Up to 100 runs whose steps the hold has cut off, or whose tasks or steps continue despite it.
     /// after the resume. On a worker, one that ignores cancellation may still be running.
     public var interruptedRuns: [String]?
 

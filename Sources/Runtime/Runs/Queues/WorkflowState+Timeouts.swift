@@ -176,7 +176,8 @@ extension Run {
     }
 
     var isCancelledWithoutCleanup: Bool {
-        status == .cancelled && semantics == .v2 && retryPlan?.isCompensated != true
+        status == .cancelled && semantics == .v2
+            && (retryPlan?.isCompensated != true || steps[ReplayMarker.spared.key] != nil)
             && !planWithoutCancellation(isCutOff: false).isCompensated
     }
 

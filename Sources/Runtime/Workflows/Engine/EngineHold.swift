@@ -88,6 +88,9 @@ extension WorkflowEngine {
         }
     }
 
+    /// The runs that were stopped here, and whose code ignores that.
+    package var unresponsiveRuns: [String] { state.withLock { $0.unresponsive.values.map(\.key.workflowID.text) } }
+
     /// Tells a held group once the last execution has ended, so that a restart or a pause puts no step in doubt.
     func recordHoldIfStopped(in tasks: inout DiscardingTaskGroup) {
         guard owesHoldRecord, let since = groupHold.withLock({ $0.since }) else { return }

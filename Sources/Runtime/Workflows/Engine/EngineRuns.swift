@@ -357,7 +357,10 @@ extension WorkflowEngine: WorkflowObserver {
         loop.execute { [self, weak execution] in
             guard let execution, !execution.functionHasEnded else { return }
             _ = loop.schedule(at: deadline) { [self, weak execution] in
-                if let execution { nameUnresponsive(execution) }
+                guard let execution else { return }
+                nameUnresponsive(execution)
+                // Otherwise its task would keep a hold from being recorded, and a later shutdown from ending.
+                execution.departure.open()
             }
         }
     }

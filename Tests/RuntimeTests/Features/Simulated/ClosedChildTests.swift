@@ -69,4 +69,24 @@ struct ClosedChildTests {
             #expect(warnings?.contains { $0.contains("has completed") } == true)
         }
     }
+
+    @Test("a child that compensates for its own failure finishes that when its parent times out")
+    func compensating() async throws {
+        let effects = Notes()
+        let child = Workflow<Int, Int>("inner", version: 1) { _, context in
+            try await context.compensating { scope in
+                scope.undo("refund") { _ in effects.add("refund") }
+                scope.undo("release") { try await $0.clock.sleep(for: .seconds(9)) }
+                return try await context.step("ship") { _ -> Int in throw Samples.Refusal() }
+            }
+        }
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            try await context.child(child, input: 0).result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [parent, child]) { simulation in
+            try await simulation.node(1).start(parent, id: "p", input: 0, options: StartOptions(timeout: .seconds(5)))
+            await simulation.advance(by: .seconds(15))
+        }
+        #expect(effects.lines == ["refund"])
+    }
 }

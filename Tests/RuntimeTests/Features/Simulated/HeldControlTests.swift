@@ -59,6 +59,38 @@ struct HeldControlTests {
         #expect(effects.lines.isEmpty)
     }
 
+    @Test("a step that ignores a hold puts no other run in doubt, and does not keep its node from stopping")
+    func hungStep() async throws {
+        let (effects, release) = (Notes(), Latch())
+        let order = Workflow<Int, Int>("order", version: 1) { number, context in
+            if number == 1 { _ = try await context.receive(Samples.go) }
+            try await context.step("charge") { _ in
+                if number == 0 { await release.wait() } else { effects.add("charge") }
+            }
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            defer { release.open() }
+            let node = try simulation.node(1)
+            for number in 0...1 { try await node.start(order, id: "r\(number)", input: number) }
+            await simulation.advance(by: .seconds(2))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(25))
+            let status = try await node.holdStatus()
+            #expect(status.busyNodes == [1] && status.interruptedRuns == ["r0"])
+            try await node.signal("r1", Samples.go, 1)
+            try await node.start(order, id: "r2", input: 2)
+            for action in [WorkflowAction.pause, .cancel, .resume] {
+                for id in ["r1", "r2"] { try await node.control(id, action) }
+            }
+            try await node.control("r0", .terminate)
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(3))
+            try #require(effects.lines.isEmpty)
+            await simulation.stop(1)
+        }
+    }
+
     @Test("a schedule answers commands during a hold, and fires only after it", arguments: [5, 3_600])
     func schedule(seconds: Int) async throws {
         try await Samples.run(nodes: 3) { simulation, node in

@@ -35,4 +35,24 @@ struct HeldJobTests {
             #expect(receivers.arrivals.count == 1)
         }
     }
+
+    @Test("a recurring job that ends during a hold sends or skips its overdue occurrences", arguments: [false, true])
+    func pastEnd(isExtended: Bool) async throws {
+        try await withReceivers(nodes: 1) { simulation, receivers in
+            let node = try simulation.node(1)
+            var job = Job("https://shop.example/report", .every(seconds: 100))
+            job.until = try await simulation.time(in: .seconds(350))
+            try await node.jobs.create(job, id: "r")
+            await simulation.advance(by: .seconds(2))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(3))
+            await simulation.skip(.seconds(isExtended ? 520 : 7_200))
+            let end = try await simulation.time(in: .seconds(900))
+            if isExtended { _ = try await node.jobs.update("r", .with { $0.until = end }) }
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(10))
+            #expect(receivers.arrivals.count == (isExtended ? 3 : 0))
+            #expect(try await node.jobs.describe("r").status == (isExtended ? .open : .dead))
+        }
+    }
 }

@@ -219,4 +219,17 @@ struct HeldTaskTests {
             #expect(try await node.holdStatus().interruptedRuns == ["r"])
         }
     }
+
+    @Test("a hold still names a running task after all nodes have restarted")
+    func namedAfterRestart() async throws {
+        try await withTask(onWorker: false) { simulation, node, token in
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(3))
+            for node in 1...3 { simulation.crash(node) }
+            for node in 1...3 { simulation.restart(node) }
+            await simulation.advance(by: .seconds(10))
+            try await simulation.beat(token)
+            #expect(try await simulation.node(1).holdStatus().interruptedRuns == ["r"])
+        }
+    }
 }

@@ -69,7 +69,7 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
             run.expectsCancellation || cancelsChildrenFrom != 0 && !run.existed(before: cancelsChildrenFrom)
         let isCancelled = run.cancellation != nil || isSelected
         if sparesCleanup, policy == .terminate {
-            if isCancelled {
+            if isCancelled || run.isCompensating(at: context.time) {
                 policy = .cancel
                 if run.steps[ReplayMarker.spared.key] == nil {
                     state.update(key) { $0.record(Array("true".utf8), as: ReplayMarker.spared.key, context) }

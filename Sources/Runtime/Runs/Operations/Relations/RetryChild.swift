@@ -62,7 +62,9 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
         case _ where run.status != .failed && run.planAfterTimeout?.isCompensated == false:
             try state.retry(key, context)
         case .terminated where wasClosed && run.planAfterTimeout == nil: try state.retry(key, context)
-        case .cancelled where wasClosed && !run.isClosedByParentsTimeout && run.content?.inputBytes == nil:
+        case .cancelled
+        where wasClosed && !run.isClosedByParentsTimeout && run.steps[ReplayMarker.spared.key] == nil
+            && run.content?.inputBytes == nil:
             // It has undone its work, so it starts over.
             state.beginNextExecution(of: key, type: run.type, input: run.input, formerID: formerID, context)
         case .completed, .failed, .terminated, .cancelled:
