@@ -7,7 +7,7 @@ public struct HoldStatus: Codable, Hashable, Sendable {
     /// The nodes that did not answer. They stop as soon as they learn of the hold.
     public var unreachableNodes: [UInt64] = []
     /// Up to 100 runs whose steps the hold has cut off, or whose tasks or steps continue despite it.
-    /// after the resume. On a worker, one that ignores cancellation may still be running.
+    /// Nil if there are none. A step that was cut off runs again after the resume.
     public var interruptedRuns: [String]?
 
     package init(isHeld: Bool) { self.isHeld = isHeld }
