@@ -325,4 +325,34 @@ struct ServiceReleaseTests {
         }
         #expect(world.versions("a") == [1, 1, 1])
     }
+
+    @Test("an atomic rollback keeps what an operator has changed meanwhile", arguments: ["scale", "replace", "undo"])
+    func atomicWithChanges(change: String) throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        world.broken = [WorkflowType("a", version: 2)]
+        func want(_ version: UInt32, _ name: String, _ own: UInt32, _ instances: Int) throws {
+            let known = world.state.services.blueprint(named: "default")?.revision ?? 0
+            let specs = ["a", "b"].map { ServiceSpec(name: $0, version: version, instances: 2) }
+            var blueprint = Blueprint(
+                name: "default", revision: known,
+                services: specs + [ServiceSpec(name: name, version: own, instances: instances)])
+            blueprint.isAtomic = true
+            try world.apply([.changeServices(.apply(blueprint))])
+        }
+        for version in [UInt32(1), 2] {
+            try want(1, "c", version, 2)
+            try world.pass(steps: 20)
+        }
+        try want(2, "c", 2, 2)
+        switch change {
+        case "scale": for instances in [0, 3] { try want(2, "c", 2, instances) }
+        case "replace": try want(2, "d", 1, 2)
+        default: try world.apply([.changeServices(.steer(service: "c", .undo, reason: ""))])
+        }
+        try world.pass(steps: 30)
+        let expected: [String: [UInt32]] = ["scale": [2, 2, 2], "replace": [], "undo": [1, 1]]
+        #expect(world.versions("a") == [1, 1] && world.versions("b") == [1, 1])
+        #expect(world.versions("c") == expected[change])
+        #expect(world.ready("d").count == (change == "replace" ? 2 : 0))
+    }
 }

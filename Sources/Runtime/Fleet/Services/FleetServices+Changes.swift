@@ -99,17 +99,8 @@ extension FleetServices {
                 !$0.isDone && $0.cause == .change && $0.former != nil
             })
         {
-            // A service that was stopped meanwhile stays so.
-            let stopped = blueprint.services.filter { $0.instances == 0 }
             var fallback = known
-            fallback.services = earlier.map { old in
-                guard let now = stopped.first(where: { $0.name == old.name }) else { return old }
-                var spec = old
-                (spec.instances, spec.instancesMost, spec.release.minAvailable) = (
-                    0, now.instancesMost, now.release.minAvailable
-                )
-                return spec
-            }
+            fallback.services = known.fallback(earlier, after: blueprint, level: level)
             blueprint.former = fallback.problems.isEmpty ? fallback.services : earlier
         }
         carryOut(blueprint, isRollback: false, time: time, level: level)

@@ -82,8 +82,11 @@ extension FleetServices {
                 blueprint.services[index].keepRelations(of: current)
             }
         }
-        // It is not what was applied any more, and does not go back as a whole.
-        blueprint.former = nil
+        // The other services still roll back together, and leave this one as it is now.
+        var fallback = blueprint
+        fallback.services = (blueprint.former ?? []).map { $0.name == current.name ? blueprint.services[index] : $0 }
+        let staysAtomic = level >= FeatureLevel.release4 && blueprint.former != nil && fallback.problems.isEmpty
+        blueprint.former = staysAtomic ? fallback.services : nil
         store(blueprint, time: time)
         let shelved = release.shelved
         release.turn(
@@ -118,7 +121,27 @@ extension ServiceSpec {
     /// Takes over the settings that can conflict with other services: by a dependency cycle, or by the fleet's size.
     fileprivate mutating func keepRelations(of current: ServiceSpec) {
         (after, placement.near, placement.apart) = (current.after, current.placement.near, current.placement.apart)
+        keepSize(of: current)
+    }
+
+    fileprivate mutating func keepSize(of current: ServiceSpec) {
         (instances, instancesMost) = (current.instances, current.instancesMost)
         release.minAvailable = current.release.minAvailable
+    }
+}
+
+extension Blueprint {
+    /// Carries into a fallback what `next` changes without a rollout: added, removed and scaled services.
+    func fallback(_ earlier: [ServiceSpec], after next: Blueprint, level: UInt32) -> [ServiceSpec] {
+        let kept = earlier.compactMap { old -> ServiceSpec? in
+            guard let applied = self[old.name], applied != next[old.name] else { return old }
+            guard let wanted = next[old.name] else { return nil }
+            if wanted.runsSame(as: old, atLevel: level) { return wanted }
+            var spec = old
+            if wanted.instances != applied.instances { spec.keepSize(of: wanted) }
+            return spec
+        }
+        let names = Set((earlier + services).map(\.name))
+        return (kept + next.services.filter { !names.contains($0.name) }).sorted { $0.name < $1.name }
     }
 }

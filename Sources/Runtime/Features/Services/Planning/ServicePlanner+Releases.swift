@@ -17,7 +17,10 @@ extension ServicePlanner {
                 guard let release = draft.releases[spec.name], !release.isDone, !release.isPaused,
                     release.cause == .change, let reason = failure(of: release)
                 else { continue }
-                emit(.restore(blueprint: name, revision: blueprint.revision, reason: "\(spec.name) \(reason)"))
+                emit(
+                    .restore(
+                        blueprint: name, revision: blueprint.revision,
+                        reason: "\(spec.name)\(reason.hasPrefix("version") ? "" : ":") \(reason)"))
                 break
             }
         }
