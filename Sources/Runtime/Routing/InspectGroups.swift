@@ -25,6 +25,9 @@ package struct InspectGroups: NodeLevelRequest {
                 let (queues, schedules) = (machine.state.queueHealth(in: id, at: now), machine.state.failingSchedules)
                 if !queues.isEmpty { holdings.queues = queues }
                 if !schedules.isEmpty { holdings.failingSchedules = schedules }
+                if case let runs = machine.state.unfinishedCleanups, !runs.isEmpty {
+                    holdings.unfinishedCleanups = runs
+                }
                 return holdings
             }
             inspections.append(

@@ -16,6 +16,16 @@ extension Run {
         return warnings
     }
 
+    /// A cancelled run interrupts a step that outlasts its grace period beside a cancelled branch.
+    private var interruptionWarnings: [String] {
+        guard let cancelledAt = steps[.endRequest]?.recordedAt else { return [] }
+        let interrupted = attempts.sorted().filter { _, failed in
+            failed.failedAt > cancelledAt && failed.effort.duration > 0
+                && failed.failure.type == WorkflowFailure.cancelledStep.type
+        }
+        return interrupted.map { "step \($0.key) was cancelled while it ran; it may have had its effect" }
+    }
+
     /// The facts that an operator should know, and that the run's status does not show.
     var warnings: [String] {
         var markers: [(time: Int64, marker: ReplayMarker)] = []
@@ -34,8 +44,9 @@ extension Run {
         let suspicion =
             lost < RunTraps.suspiciousDeaths
             ? [] : ["the run has lost \(lost) workers without progress; each worker tries one such suspect at a time"]
+        let general = suspicion + relationWarnings + interruptionWarnings
         let all =
-            suspicion + relationWarnings
+            general
             + unreceivedMessages.map { box, count in
                 "the run finished without receiving \(count) of its messages to \(box.kind) '\(box.name)'"
             } + markers.sorted { $0.time < $1.time }.compactMap { warning($0.marker) }

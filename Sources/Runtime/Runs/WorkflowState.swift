@@ -39,6 +39,8 @@ package struct WorkflowState: Sendable {
     package private(set) var setAside: Set<UInt64> = []
     /// Runs whose outboxes are not empty.
     package private(set) var senders = OrderedMap<UInt64, RunKey>()
+    /// The runs with `Run.hasUnfinishedCleanup`. They stay resident.
+    private(set) var uncleaned = OrderedMap<UInt64, RunKey>()
     /// The number of runs by stored status. Users see `visibleCounts`.
     package private(set) var counts: [WorkflowStatus: Int] = [:]
     package private(set) var typeCounts: [WorkflowType: [WorkflowStatus: Int]] = [:]
@@ -210,6 +212,7 @@ extension WorkflowState {
     /// The part of `count` that a stored run leaves.
     private mutating func countResident(_ run: Run, _ key: RunKey) {
         if run.gate != nil { index.changeFlags(of: run, to: true) }
+        if run.hasUnfinishedCleanup { uncleaned.insert(key, for: run.sequence) }
         idle.insert(run)
         guard let position = FinishPosition(run), case let bytes = run.archivableBytes, bytes > 0 else { return }
         archivable.insert((key, bytes), for: position)
@@ -229,6 +232,7 @@ extension WorkflowState {
 
     private mutating func discountResident(_ run: Run) {
         if run.gate != nil { index.changeFlags(of: run, to: false) }
+        if run.status == .terminated { uncleaned.remove(run.sequence) }
         idle.remove(run)
         if archivableBytes > 0, let position = FinishPosition(run) { forgetArchivable(position) }
     }

@@ -34,6 +34,7 @@ extension FleetFacts {
         case .runsParked: heldRuns(code, \.parked, "parked, because no live node has this version")
         case .runsPaused: heldRuns(code, \.paused, "paused")
         case .runsFailed: failedRuns
+        case .cleanupUnfinished: unfinishedCleanups
         case .runsRetrying: view.state.isHeld ? [] : retryingRuns
         case .idWindowShortened: shortenedIDWindow
         case .nodeWarning: nodeWarnings
@@ -236,6 +237,17 @@ extension FleetFacts {
         let message =
             "a cluster has reached its cap of \(counted(count, "remembered ID")), so older IDs can run again before their window ends"
         return [FleetProblem(.idWindowShortened, .warning, subject: "fleet", message)]
+    }
+
+    private var unfinishedCleanups: [FleetProblem] {
+        let examples = holdings.reduce(into: [String: String]()) {
+            $0.merge($1.unfinishedCleanups ?? [:]) { first, _ in first }
+        }
+        return examples.sorted { $0.key < $1.key }.map {
+            FleetProblem(
+                .cleanupUnfinished, .warning, subject: $0.key,
+                "runs of '\($0.key)' were terminated during their cleanup, such as '\($0.value)'")
+        }
     }
 
     private var retryingRuns: [FleetProblem] {

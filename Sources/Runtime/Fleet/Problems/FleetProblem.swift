@@ -30,6 +30,7 @@ package struct FleetProblem: Hashable, Sendable {
         case runsPaused = "runs_paused"
         case runsFailed = "runs_failed"
         case runsRetrying = "runs_retrying"
+        case cleanupUnfinished = "cleanup_unfinished"
         case idWindowShortened = "id_window_shortened"
         case nodeWarning = "node_warning"
     }
@@ -96,6 +97,8 @@ extension FleetProblem.Code {
                 "runs-are-failing",
                 "Fix the cause, then retry them. Fork those that have compensated, and resume unfinished cleanup."
             )
+        case .cleanupUnfinished:
+            ("cleanup-is-unfinished", "Fix the cause, then run 'flotilla workflow resume --all --status terminated'.")
         case .runsRetrying: ("runs-keep-retrying", "Fix the cause. The runs then continue by themselves.")
         case .idWindowShortened: ("the-id-window-is-shortened", "Raise --max-remembered-ids on all nodes.")
         case .nodeWarning: ("a-node-reports-a-warning", "The node's log may have details.")

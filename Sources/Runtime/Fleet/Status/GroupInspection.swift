@@ -52,6 +52,7 @@ package struct GroupHoldings: Codable, Hashable, Sendable {
     /// Nil if there are none, like `failingSchedules`.
     package var queues: [QueueHealth]?
     package var failingSchedules: [String: String]?
+    package var unfinishedCleanups: [String: String]?
 
     package init(
         active: Int, left: String? = nil, owned: [UInt64: Int], held: [Held]? = nil, executors: [NodeID]? = nil

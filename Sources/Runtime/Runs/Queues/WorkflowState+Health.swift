@@ -28,6 +28,15 @@ extension WorkflowState {
         }
     }
 
+    /// By workflow type, the ID of a run whose cleanup is unfinished.
+    package var unfinishedCleanups: [String: String] {
+        var found: [String: String] = [:]
+        for (_, key) in uncleaned.elements(after: 0, limit: 100) {
+            if let type = runs.read(key, { $0.type.name }), found[type] == nil { found[type] = key.workflowID.text }
+        }
+        return found
+    }
+
     /// The problems of up to 100 schedules, by name.
     package var failingSchedules: [String: String] {
         var problems: [String: String] = [:]

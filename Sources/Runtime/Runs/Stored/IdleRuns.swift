@@ -86,7 +86,8 @@ extension Run {
 
     /// Whether every command that needs the whole run can know so before it is applied. All replicas must agree on this.
     var isStorable: Bool {
-        guard isIdle, !hasUndeliveredMessages, queueRecord == nil, pausedOwner == nil, lease == nil, worker == nil
+        guard isIdle, !hasUndeliveredMessages, queueRecord == nil, pausedOwner == nil, lease == nil, worker == nil,
+            !hasUnfinishedCleanup
         else {
             return false
         }

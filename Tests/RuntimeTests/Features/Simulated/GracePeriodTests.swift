@@ -78,4 +78,20 @@ struct GracePeriodTests {
             #expect(try await simulation.result(of: "p", as: Int.self, timeout: .seconds(30)) == 1)
         }
     }
+
+    @Test("a step that is cancelled beside a cancelled branch leaves a warning")
+    func sibling() async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            async let capture: Void = context.step("capture") { try await $0.clock.sleep(for: .seconds(900)) }
+            _ = try await context.receive(QueueSamples.go)
+            try await capture
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "r", input: 0, options: Self.options)
+            await simulation.advance(by: .seconds(9))
+            #expect(try await node.describe("r").warnings?.first?.hasPrefix("step capture#0 was cancelled") == true)
+        }
+    }
 }

@@ -121,12 +121,14 @@ struct InterruptedCleanupTests {
             for isLast in [false, true] {
                 await simulation.advance(by: .seconds(10))
                 #expect(try await node.describe("r").info.reason == "timed out after 2s; its cleanup is unfinished")
+                #expect(try await node.facts(maxAge: .zero).problems.contains { $0.code == .cleanupUnfinished })
                 isDown.withLock { $0 = !isLast }
                 try await node.control("r", hangs ? .resume : .retry)
             }
             await simulation.advance(by: .seconds(1))
             #expect(try await node.describe("r").info.status == .cancelled)
             await Samples.expect(.wrongState) { try await node.control("r", .retry) }
+            #expect(try await !node.facts(maxAge: .zero).problems.contains { $0.code == .cleanupUnfinished })
             await Samples.expect(.wrongState) { try await node.control("r", .resume) }
         }
         #expect(effects.lines == ["charge", "refund"])
