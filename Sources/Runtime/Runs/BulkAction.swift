@@ -100,9 +100,12 @@ package struct BulkOrder: Codable, Sendable {
 
     package func verdict(on run: Run, _ key: RunKey) -> Verdict {
         let began = filter.createdBefore ?? .max
+        // A retry of the parent would withdraw such a cancellation.
+        let awaitsParent = run.relations.map { $0.isClosedByParent && $0.isKeptForParent } == true
         let isDone =
             switch action {
-            case .cancel: run.cancellation != nil && !run.isStoppedByTimeout || change.isApplied(to: run)
+            case .cancel:
+                run.cancellation != nil && !run.isStoppedByTimeout && !awaitsParent || change.isApplied(to: run)
             case .terminate: run.status == .terminated
             case .pause: run.status == .paused
             // A run that has paused or failed again is not changed a second time.

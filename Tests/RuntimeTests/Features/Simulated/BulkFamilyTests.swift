@@ -102,4 +102,32 @@ struct BulkFamilyTests {
             #expect(try await node.describe("c5").info.status == .cancelled)
         }
     }
+
+    @Test("a cancellation reaches a child that its parent's retry is about to reopen")
+    func pendingRetry() async throws {
+        let (effects, isDown) = (Notes(), Lock(true))
+        let payment = Workflow<Int, Int>("payment", version: 1) { _, context in
+            try await context.step("check") { try await $0.clock.sleep(for: .seconds(10)) }
+            try await context.step("charge") { _ in effects.add("charge") }
+            return 0
+        }
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            let child = try await context.child(payment, id: "c", input: 0, whenParentEnds: .cancel)
+            try await context.sleep(for: .seconds(1))
+            try await context.step("ship") { _ in if isDown.withLock({ $0 }) { throw QueueSamples.Refusal() } }
+            return try await child.result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order, payment]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "p", input: 0)
+            await simulation.advance(by: .seconds(3))
+            isDown.withLock { $0 = false }
+            try await node.control("p", .retry)
+            let request = BulkRequest(.cancel, WorkflowFilter(type: "payment"))
+            #expect(try await node.bulk.wait(for: node.bulk.start(request).id).done == 1)
+            await simulation.advance(by: .seconds(30))
+            #expect(try await node.describe("c").info.status == .cancelled)
+        }
+        #expect(effects.lines.isEmpty)
+    }
 }
