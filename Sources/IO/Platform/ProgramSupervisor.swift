@@ -23,7 +23,7 @@ final class ProgramSupervisor: Sendable {
         var deadline = Int64.max
         var mustStop = false
         var skipsGrace = false
-        /// What a filter of the output has added to `Policy.linger`.
+        /// The time that a filter of the output has added to `Policy.linger`.
         var filterTime = Duration.zero
     }
 

@@ -20,7 +20,7 @@ package struct MachineStatus: Codable, Hashable, Sendable {
     /// Both are nil from earlier versions.
     package var isReady: Bool?
     package var recentFailures: [RecentFailures]?
-    /// By workflow type, a call that has been failing for a minute.
+    /// A call that has been failing for a minute, by workflow type.
     package var retryingRuns: [String: String]?
     /// How far its clock is ahead of the majority's; negative if it is behind.
     package var clockSkewSeconds: Double?

@@ -28,7 +28,7 @@ extension WorkflowState {
         }
     }
 
-    /// By workflow type, the ID of a run whose cleanup is unfinished.
+    /// The ID of a run whose cleanup is unfinished, by workflow type.
     package var unfinishedCleanups: [String: String] {
         var found: [String: String] = [:]
         for (_, key) in uncleaned.elements(after: 0, limit: 100) {
