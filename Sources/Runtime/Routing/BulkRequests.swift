@@ -171,15 +171,19 @@ struct CheckCleanup: RunRequest {
 }
 
 extension WorkflowRouter {
-    /// Returns the cancelled ancestor whose cleanup has started a run. A cluster that is down counts as none.
-    package func cleaningAncestor(of id: String) async -> String? {
+    /// Returns the cancelled ancestor whose cleanup has started a run.
+    package func cleaningAncestor(of id: String) async throws -> String? {
         var request = CheckCleanup(id: id)
-        while let reply = try? await perform(request, on: request.id) {
-            if reply.isCleanup { return request.id }
-            guard let parent = reply.parent, !InternalID.isInternal(parent.workflowID) else { break }
-            request = CheckCleanup(id: parent.workflowID, link: parent)
+        do {
+            while true {
+                let reply = try await perform(request, on: request.id)
+                if reply.isCleanup { return request.id }
+                guard let parent = reply.parent, !InternalID.isInternal(parent.workflowID) else { return nil }
+                request = CheckCleanup(id: parent.workflowID, link: parent)
+            }
+        } catch let error as WorkflowError where error.code == .notFound {
+            return nil
         }
-        return nil
     }
 
     /// Returns the ancestor that has compensated for a failed run, if one has and is still retained.

@@ -344,6 +344,22 @@ private struct BulkRunner {
         return true
     }
 
+    /// - Returns: nil unless the run is, or may be, the cleanup of a cancelled ancestor.
+    private func spareCleanup(_ target: Target, _ router: WorkflowRouter) async throws -> Outcome? {
+        guard state.order.action == .cancel, target.follows != nil else { return nil }
+        do {
+            guard let ancestor = try await router.cleaningAncestor(of: target.id) else { return nil }
+            // The pass over all runs counts it.
+            if target.isEarly == true { return .delayed }
+            let message = "it is the cleanup of the cancelled '\(ancestor)'; to cancel it all the same, give its ID"
+            return .refused(BulkOperation.Failure(id: target.id, message: message))
+        } catch is WorkflowError where target.isEarly == true {
+            // A later pass decides, so a cluster that is down does not hold up the other runs.
+            _ = try await delay(target, router)
+            return .delayed
+        }
+    }
+
     private func outcome(of target: Target, _ router: WorkflowRouter) async throws -> Outcome {
         guard !isOwn(target.id) else { return .reply(.notSelected) }
         if target.isObject == true {
@@ -369,14 +385,7 @@ private struct BulkRunner {
                 let message = "'\(ancestor)' has compensated for it; fork that run, or retry this one by its ID"
                 return .refused(BulkOperation.Failure(id: target.id, message: message))
             }
-            if state.order.action == .cancel, target.follows != nil,
-                let ancestor = await router.cleaningAncestor(of: target.id)
-            {
-                // The pass over all runs counts it.
-                if target.isEarly == true { return .delayed }
-                let message = "it is the cleanup of the cancelled '\(ancestor)'; to cancel it all the same, give its ID"
-                return .refused(BulkOperation.Failure(id: target.id, message: message))
-            }
+            if let outcome = try await spareCleanup(target, router) { return outcome }
             if target.isEarly == true, try await delay(target, router) { return .delayed }
             let request = ActOnRun(id: target.id, runID: target.runID, order: state.order)
             return .reply(try await router.perform(request, on: target.id))

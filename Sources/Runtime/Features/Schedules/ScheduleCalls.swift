@@ -23,7 +23,7 @@ extension WorkflowRouter {
         state.isPaused = isPaused
         // A deleted schedule of this name may have left a run open.
         if core.featureLevel.agreed >= FeatureLevel.release4 {
-            (state.isUpgraded, state.hasUntrackedRuns) = (true, await hasOpenRun(name) ? true : nil)
+            (state.isUpgraded, state.hasUntrackedRuns) = (true, try await mayHaveOpenRun(name) ? true : nil)
         }
         let id = ScheduleWorkflow.id(of: name)
         if try await beginSchedule(state, id: id) { return state.description }
@@ -54,10 +54,11 @@ extension WorkflowRouter {
         }
     }
 
-    private func hasOpenRun(_ name: String) async -> Bool {
+    private func mayHaveOpenRun(_ name: String) async throws -> Bool {
         var filter = WorkflowFilter(statuses: [.running, .parked, .paused])
         filter.idPrefix = name + "@"
-        return await (try? list(filter, after: nil, limit: 1))?.runs.isEmpty == false
+        let page = try await list(filter, after: nil, limit: 1)
+        return page.isPartial || !page.runs.isEmpty
     }
 
     private func hasEnded(_ id: String) async throws -> Bool {

@@ -14,7 +14,7 @@ extension HostedExecution {
             case .exit: try exit(item.call, .returned(item))
             case .throw:
                 let error = thrown(item)
-                if item.call == CallTree.root, let list = try? item.options("siblings").text("siblings") {
+                if item.call == CallTree.root, let list = try item.options("siblings").text("siblings") {
                     let calls = list.split(separator: ",").compactMap { UInt32($0) }
                     let siblings = state.withLock { state in calls.compactMap { state.handles.failures[$0] } }
                     execution.joinSiblings(siblings, to: error)
