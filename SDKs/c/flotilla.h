@@ -193,6 +193,7 @@ enum flotilla_frame_flag {
     FLOTILLA_FLAG_COMPARE = 512,
     FLOTILLA_FLAG_INEXACT = 1024,
     FLOTILLA_FLAG_UNSTARTED = 2048,
+    FLOTILLA_FLAG_ABANDONED = 4096,
 };
 
 #ifdef __cplusplus

@@ -87,6 +87,29 @@ func TestAStepThatIgnoresItsTimeoutIsAbandonedAndRetried(t *testing.T) {
 	}))
 }
 
+func TestAHoldNamesTheRunOfAnAbandonedStepUntilItReturns(t *testing.T) {
+	t.Parallel()
+	ctx := limited(t)
+	deaf, release := context.WithCancel(ctx)
+	defer release()
+	workflow := simple(func(w *Context) (None, error) {
+		return none, Do(w, "deaf", func(context.Context) error { <-deaf.Done(); return nil },
+			Retry{Attempts: 1, AttemptTimeout: 500 * time.Millisecond})
+	})
+	node := openNode(t, Config{Data: t.TempDir()}, workflow)
+	fails(t, second(workflow.Run(ctx, node, "run", none)), ErrFailed, "")
+	named := func(method string) string {
+		var status struct{ InterruptedRuns []string }
+		must(t, node.Request(ctx, method, "/v1/fleet/hold", nil, &status))
+		return strings.Join(status.InterruptedRuns, " ")
+	}
+	equal(t, named("POST"), "run")
+	release()
+	for named("GET") != "" {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
 type explosive struct{}
 
 func (explosive) MarshalJSON() ([]byte, error) { panic("boom") }

@@ -15,7 +15,8 @@ import (
 // it keeps running.
 const abandonAfter = 2 * time.Second
 
-// work is an attempt, an object's method or a service's instance. The library gets exactly one answer for it.
+// work is an attempt, an object's method or a service's instance. The library gets one answer for it, and an earlier
+// one if it is abandoned.
 type work struct {
 	session *session
 	frame   wire.Frame
@@ -106,7 +107,7 @@ func (w *work) answerFrame(result []byte, err error, isPermanent, isAborted bool
 }
 
 func (w *work) answer(f wire.Frame) {
-	if w.isAnswered.Swap(true) {
+	if w.isAnswered.Swap(true) && f.Flags&wire.Abandoned != 0 {
 		return
 	}
 	w.cancel()
@@ -164,7 +165,9 @@ func (s *session) abortWork(f wire.Frame) {
 			time.AfterFunc(abandonAfter, check)
 		default:
 			w.log(LevelWarning, "a step ignores its cancelled context, and is left running")
-			w.answer(w.answerFrame(nil, context.Canceled, false, true))
+			early := w.answerFrame(nil, context.Canceled, false, true)
+			early.Flags |= wire.Abandoned
+			w.answer(early)
 		}
 	}
 	time.AfterFunc(abandonAfter, check)

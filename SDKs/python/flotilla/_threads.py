@@ -95,6 +95,10 @@ class Threads:
             inbox.put(None)
         self._fill()
 
+    def runs(self, job: Job) -> bool:
+        """Whether a thread has the job."""
+        return job in self._busy or job in self._abandoned
+
     def abandon(self, job: Job) -> None:
         """Frees the slot of a job that nothing waits for any more."""
         if job not in self._busy or len(self._abandoned) >= ABANDONED_MAX:

@@ -60,13 +60,14 @@ def _is_from_exit(problem: BaseException) -> bool:
 
 
 class Work:
-    """Runs a function on the application's loop or on a thread, and answers the library exactly once."""
+    """Runs a function on the application's loop or on a thread, and answers the library."""
 
     #: The number of its execution, if it runs on a thread.
     owner = 0
     #: A pool or a thread was refused to the function, because the interpreter is exiting.
     refusal_at_exit: RuntimeError | None = None
     _is_queued = False
+    _is_abandoned = False
     _function: Callable[[], Any]
     _context: Context
     #: Otherwise it is an instance of a service, whose failure is not final.
@@ -221,6 +222,7 @@ class Work:
     def _thread_ended(self, result: Any, failures: list[BaseException], context: Context) -> None:
         failure = failures.pop() if failures else None
         self.host.threads.job_ended(self, self.host.has_execution(self.owner))
+        self._report_end()
         if isinstance(failure, asyncio.CancelledError) and not self.is_aborted:
             self._cancelled_by_others(failure)
         elif failure is not None:
@@ -238,6 +240,7 @@ class Work:
             if self._has_started and not self.host.loop.is_closed():
                 self._task.cancel()
         elif may_abandon or self._is_interrupted or (self._is_queued and not self.may_be_duplicate):
+            self._is_abandoned = self._is_abandoned or self.host.threads.runs(self)
             self.fail(asyncio.CancelledError())
             if self.host.failure is None and not self.host.is_stopping:
                 self.host.threads.abandon(self)
@@ -258,7 +261,7 @@ class Work:
 
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:
         """Answers with an error."""
-        flags = frames.PERMANENT if is_permanent else 0
+        flags = (frames.PERMANENT if is_permanent else 0) | (frames.ABANDONED if self._is_abandoned else 0)
         payload = _failures.describe_work(_failures.decisive(problem))
         self.answer(frames.pack(frames.FAILED, self.number, flags=flags, payload=payload))
 
@@ -268,6 +271,12 @@ class Work:
             self.is_answered, self.children = True, ()
             self.host.works.pop(self.number, None)
             self.host.send(frame)
+            self._report_end()
+
+    def _report_end(self) -> None:
+        """Answers again when an abandoned thread has ended. A hold names its run until then."""
+        if self._is_abandoned and self.is_answered and not self.host.threads.runs(self):
+            self.host.send(frames.pack(frames.FAILED, self.number))
 
     async def request(self, kind: int, name: str = "", options: bytes = b"", payload: bytes = b"") -> bytes:
         """Makes a call on behalf of this work, from any loop."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import threading
 import time
 
 import pytest
@@ -63,6 +64,30 @@ async def test_a_resume_takes_back_the_grace_period_of_a_hold():
         is_resumed.set()
         await run.result()
     assert attempts.empty()
+
+
+async def test_a_hold_names_the_run_of_a_thread_that_has_timed_out_until_it_ends():
+    release = threading.Event()
+
+    @flotilla.step(retry=flotilla.Retry(1, attempt_timeout=0.5))
+    def charge():
+        release.wait(60)
+
+    @flotilla.workflow
+    async def paying():
+        await charge()
+
+    async def names_nothing():
+        return "interruptedRuns" not in await node.request("GET", "/v1/fleet/hold")
+
+    async with node_with(paying) as node:
+        run = await node.start(paying)
+        with pytest.raises(flotilla.WorkflowFailed):
+            await run.result()
+        status = await node.request("POST", "/v1/fleet/hold", {})
+        release.set()
+        assert status.get("interruptedRuns") == [run.id]
+        await asyncio.wait_for(until(names_nothing), 10)
 
 
 async def test_an_at_most_once_attempt_that_is_too_late_to_begin_has_a_known_outcome():

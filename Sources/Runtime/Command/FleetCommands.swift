@@ -23,7 +23,7 @@ enum FleetCommands {
             let ids = status["interruptedRuns"]?.elements.compactMap(\.text).prefix(3).joined(separator: ", ")
             progress.update(
                 "Waiting for running steps and services on node \(busy)"
-                    + (ids.map { "; cut off so far: \($0.printable)" } ?? ""))
+                    + (ids.map { "; cut off so far: \($0.printable); restart the node if one hangs" } ?? ""))
             try await Task.sleep(for: .milliseconds(200))
             status = try client.get("/v1/fleet/hold")
         }

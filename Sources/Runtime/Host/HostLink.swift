@@ -1,4 +1,5 @@
 import FlotillaIO
+import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
@@ -30,6 +31,8 @@ final class HostLink: Sendable {
         var works: [UInt32: Work] = [:]
         /// The open attempts that have had to wait for a thread, by execution.
         var queued: [UInt64: Set<UInt32>] = [:]
+        /// The attempts whose code has outlived their answers.
+        var abandoned: [UInt32: (workflowID: String, steps: AbandonedSteps)] = [:]
         var lastWork: UInt32 = 0
         var isShuttingDown = false
         var isClosed = false
@@ -93,7 +96,9 @@ final class HostLink: Sendable {
         _ frame: Frame, for origin: Origin, abortFlags: @Sendable () -> Frame.Flags = { [] }
     ) async throws -> Frame {
         let number = state.withLock { state in
-            repeat { state.lastWork &+= 1 } while state.lastWork == 0 || state.works[state.lastWork] != nil
+            repeat {
+                state.lastWork &+= 1
+            } while state.lastWork == 0 || state.works[state.lastWork] != nil || state.abandoned[state.lastWork] != nil
             return state.lastWork
         }
         var frame = frame
@@ -162,7 +167,14 @@ final class HostLink: Sendable {
     /// Takes a `done` or `failed` frame.
     func answer(_ frame: Frame) {
         let work = state.withLock { state -> Work? in
+            if let (id, steps) = state.abandoned.removeValue(forKey: frame.call) { steps.remove(id) }
             guard !state.isClosed, let work = state.works.removeValue(forKey: frame.call) else { return nil }
+            if frame.flags.contains(.abandoned), case .step(_, let step, _) = work.origin {
+                let execution = step.heart.execution
+                let (id, steps) = (execution.key.workflowID.text, execution.environment.context.abandonedSteps)
+                state.abandoned[frame.call] = (id, steps)
+                steps.add(id)
+            }
             if state.queued[work.execution]?.remove(frame.call) != nil, state.queued[work.execution]?.isEmpty == true {
                 state.queued[work.execution] = nil
             }

@@ -97,7 +97,7 @@ extension NodeServices {
 
     var interruptedRunsAnswer: NodeAnswer {
         NodeAnswer(to: ListInterruptedRuns.self) { [engines, features] _ in
-            engines.context.interruptedRuns.withLock { $0.sorted() }
+            engines.context.interruptedRuns.withLock { $0.sorted() } + engines.context.abandonedSteps.workflowIDs
                 + (engines.unresponsiveRuns + features.flatMap(\.continuingRuns)).sorted().prefix(
                     EngineContext.interruptedRunsMax)
         }

@@ -95,4 +95,5 @@ const (
 	Compare        Flags = 512
 	Inexact        Flags = 1024
 	Unstarted      Flags = 2048
+	Abandoned      Flags = 4096
 )

@@ -34,7 +34,7 @@ extension NodeTasks {
         return queues
     }
 
-    package var continuingRuns: [String] { owned.runsWithUnattendedTasks }
+    package var continuingRuns: [String] { owned.runsWithUnattendedTasks + peers.runsWithAbandonedSteps }
 
     package func addFacts(to facts: inout FleetFacts, asking nodes: [NodeID]) async {
         facts.queues = TaskQueues(await listQueues(on: nodes), limits: [:]).loads

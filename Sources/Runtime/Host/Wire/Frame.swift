@@ -59,6 +59,8 @@ struct Frame: Sendable, Equatable {
         static let inexact = Flags(rawValue: 1024)
         /// On an attempt's `failed`, after `stop` or `recall`: the step's code was never called.
         static let unstarted = Flags(rawValue: 2048)
+        /// On an attempt's `failed`: its code is still running, and the host answers again when that ends.
+        static let abandoned = Flags(rawValue: 4096)
         /// On a `request` between processes that share a directory: its host wants values as they were written.
         static let verbatim = Flags(rawValue: 0x8000)
     }

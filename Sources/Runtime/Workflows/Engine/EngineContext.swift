@@ -49,6 +49,7 @@ package final class EngineContext: Sendable {
     /// See `HoldStatus.interruptedRuns`.
     package let interruptedRuns = Lock<Set<String>>([])
     package static let interruptedRunsMax = 100
+    package let abandonedSteps: AbandonedSteps
     /// Whether an operator has drained this node. It is then also held.
     package let isDrained = Lock(false)
     /// Set while this node's workflow code does not respond: the node takes no runs that other nodes can execute.
@@ -63,8 +64,10 @@ package final class EngineContext: Sendable {
         featureLevel: FeatureLevel = FeatureLevel(agreed: FeatureLevel.newest), gate: AdmissionGate = AdmissionGate(),
         spans: (any SpanSink)? = nil, traps: TrapNotes = TrapNotes(), logger: FlotillaLogger = .silent,
         random: @escaping @Sendable () -> UInt64 = { .random(in: .min ... .max) },
-        newestVersion: @escaping @Sendable (_ type: String) -> UInt32? = { _ in nil }, tokenOffset: UInt64 = 0
+        newestVersion: @escaping @Sendable (_ type: String) -> UInt32? = { _ in nil }, tokenOffset: UInt64 = 0,
+        abandonedSteps: AbandonedSteps = AbandonedSteps()
     ) {
+        self.abandonedSteps = abandonedSteps
         self.tokenOffset = tokenOffset
         self.boot = boot
         self.definitions = definitions

@@ -40,7 +40,11 @@ extension RunExecution {
 
     /// From here on, the execution records nothing and delivers nothing.
     package func end(isTerminated: Bool) {
+        var abandonsSteps = false
         let (waiters, handlers) = state.withLock { state in
+            if !state.isOver, !isDryRun, state.lifecycle.isFunctionHere, state.scheduler.hasRunningLocalStep {
+                (abandonsSteps, state.lifecycle.hasAbandonedSteps) = (true, true)
+            }
             if !state.isOver, state.lifecycle.isDraining || state.lifecycle.mismatch != nil,
                 state.lifecycle.isFunctionHere
             {
@@ -52,6 +56,7 @@ extension RunExecution {
             state.foreign = nil
             return (state.scheduler.removeAll(), handlers)
         }
+        if abandonsSteps { environment.context.abandonedSteps.add(key.workflowID.text) }
         clearAlarm()
         for waiter in waiters { waiter.resume(throwing: CancellationError()) }
         for handler in handlers { handler() }
@@ -72,7 +77,11 @@ extension RunExecution {
     /// Call this when the function has returned.
     package func endFunction() {
         end(isTerminated: false)
-        state.withLock { $0.lifecycle.functionHasEnded = true }
+        let hadAbandonedSteps = state.withLock { state in
+            state.lifecycle.functionHasEnded = true
+            return exchange(&state.lifecycle.hasAbandonedSteps, with: false)
+        }
+        if hadAbandonedSteps { environment.context.abandonedSteps.remove(key.workflowID.text) }
         departure.open()
     }
 

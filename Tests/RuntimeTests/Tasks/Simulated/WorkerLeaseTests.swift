@@ -486,6 +486,43 @@ struct WorkerLeaseTests {
         }
     }
 
+    @Test(
+        "a hold names a stopped run until its step has ended on the worker, also after a restart of the nodes",
+        arguments: [WorkflowAction.pause, .terminate])
+    func abandonedStep(action: WorkflowAction) async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            let loop = context.execution.environment.loop
+            try await context.step("charge") { _ in
+                await withCheckedContinuation { (done: CheckedContinuation<Void, Never>) in
+                    loop.execute { _ = loop.schedule(at: loop.now.advanced(by: .seconds(120))) { done.resume() } }
+                }
+            }
+            return 0
+        }
+        try await withStockFleet { simulation in
+            func named() async throws -> [String]? {
+                try await simulation.ask { try await $0.holdStatus().interruptedRuns }
+            }
+            try await workers.run(["w"], [order], in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                _ = try await simulation.submit(order, id: "a", input: 0)
+                await simulation.advance(by: .seconds(1))
+                try await simulation.control("a", action)
+                await simulation.advance(by: .seconds(40))
+                try await simulation.ask { try await $0.holdFleet() }
+                #expect(try await named() == ["a"])
+                for node in simulation.nodes {
+                    simulation.crash(node)
+                    simulation.restart(node)
+                    await simulation.advance(by: .seconds(5))
+                }
+                #expect(try await named() == ["a"])
+                await simulation.advance(by: .seconds(120))
+                #expect(try await named() == nil)
+            }
+        }
+    }
+
     @Test("a rolling restart of the nodes keeps a queue's concurrency limit")
     func limitDuringRestarts() async throws {
         try await withStockFleet { simulation in

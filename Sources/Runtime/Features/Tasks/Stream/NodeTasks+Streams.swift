@@ -147,7 +147,7 @@ extension NodeTasks {
             } catch let error as WorkflowError where error.code == .notFound {
                 return .expired(lease: lease)
             }
-        case (.hello, nil), (.poll, nil), (.call, _): return nil
+        case (.hello, nil), (.poll, nil), (.call, _), (.abandoned, _): return nil
         }
     }
 }

@@ -15,6 +15,8 @@ enum WorkerMessage: Codable, Sendable {
     case call(link: UInt64, BodyCall)
     /// Asks about the lease of an execution that has lost its owner.
     case check(lease: UInt64, workflowID: String)
+    /// Replaces what the node knows of the worker's `AbandonedSteps`.
+    case abandoned(workflowIDs: [String])
 }
 
 /// From a node to a worker.
@@ -91,7 +93,7 @@ extension WorkerMessage {
             ).encoded
         case .call(let link, .propose(let type, let version, let body)):
             Frame(.propose, [link, UInt64(type), UInt64(version)], body.wrappedValue).encoded
-        case .hello, .leave, .call, .check: Frame(json: self).encoded
+        case .hello, .leave, .call, .check, .abandoned: Frame(json: self).encoded
         }
     }
 

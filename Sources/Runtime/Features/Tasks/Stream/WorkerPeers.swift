@@ -2,6 +2,7 @@ import FlotillaActors
 import FlotillaIO
 import FlotillaRaft
 import FlotillaValues
+import FlotillaWorkflows
 
 /// A node's ends of the pipes to workflow workers, and the links that they carry.
 final class WorkerPeers: Sendable {
@@ -30,6 +31,7 @@ final class WorkerPeers: Sendable {
         var worker: TaskWorker?
         var openRequests = 0
         var links: [UInt64: LentBody] = [:]
+        var runsWithAbandonedSteps: [String] = []
     }
 
     private static let lostTicks = Int(OwnerTasks.silenceMax / StreamPipe.tickInterval)
@@ -54,6 +56,8 @@ final class WorkerPeers: Sendable {
     init(node: NodeID, relay: StreamRelay, logger: FlotillaLogger, random: @escaping @Sendable () -> UInt64) {
         (self.node, self.relay, self.logger, self.random) = (node, relay, logger, random)
     }
+
+    var runsWithAbandonedSteps: [String] { peers.withLock { $0.values.flatMap(\.runsWithAbandonedSteps) } }
 
     private func makePipe() -> StreamPipe { StreamPipe(nonce: random() | 1, messageBytesMax: 4 * Command.sizeLimit) }
 
@@ -80,7 +84,7 @@ final class WorkerPeers: Sendable {
     /// Drops the pipe with all that is on its way.
     /// - Returns: its links, in order.
     private func reset(_ peer: inout Peer) -> [LentBody] {
-        (peer.pipe, peer.worker) = (makePipe(), nil)
+        (peer.pipe, peer.worker, peer.runsWithAbandonedSteps) = (makePipe(), nil, [])
         return exchange(&peer.links, with: [:]).sorted { $0.key < $1.key }.map(\.value)
     }
 
@@ -180,6 +184,9 @@ final class WorkerPeers: Sendable {
     private func deliver(_ message: WorkerMessage, _ key: Key, _ peer: inout Peer) {
         switch message {
         case .call(let link, let call): return peer.links[link]?.deliver(call) ?? ()
+        case .abandoned(let ids):
+            peer.runsWithAbandonedSteps = Array(ids.prefix(EngineContext.interruptedRunsMax))
+            return
         case .hello(var worker):
             (worker.id, worker.queue, worker.isStreaming) = (key.worker, key.queue, true)
             peer.worker = worker

@@ -10,6 +10,8 @@ package struct BodyWorker: Sendable {
     let definitions: [WorkflowType: WorkflowDefinition]
     let loop: any Loop
     let logger: FlotillaLogger
+    /// Each `StreamWorker` has its own.
+    var abandonedSteps = AbandonedSteps()
     private let codec: PayloadCoding
     /// How long running steps may take when the worker closes.
     var gracePeriod: Duration = .seconds(30)
@@ -37,7 +39,8 @@ package struct BodyWorker: Sendable {
         let context = EngineContext(
             boot: 0, definitions: [:], checkpoints: .standAlone(), loop: loop, limits: terms.limits, codec: codec,
             featureLevel: FeatureLevel(agreed: min(terms.featureLevel, FeatureLevel.newest)),
-            spans: terms.wantsSpans ? owner : nil, logger: logger, random: random, tokenOffset: terms.tokenOffset ?? 0)
+            spans: terms.wantsSpans ? owner : nil, logger: logger, random: random, tokenOffset: terms.tokenOffset ?? 0,
+            abandonedSteps: abandonedSteps)
         context.caller.set { try await owner.update($0, $1, $2, id: $3) }
         return EngineEnvironment(withoutReplicaOf: terms.group, context: context)
     }

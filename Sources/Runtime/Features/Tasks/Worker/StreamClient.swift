@@ -89,6 +89,14 @@ final class StreamClient: Sendable {
         }
     }
 
+    var addresses: [Address] {
+        state.withLock { state in
+            state.nodes.compactMap { node in
+                state.pipes[node].map { Address(node: node, generation: $0.pipe.generation) }
+            }
+        }
+    }
+
     /// The pipes whose nodes answer.
     var liveAddresses: Set<Address> {
         let live = state.withLock {

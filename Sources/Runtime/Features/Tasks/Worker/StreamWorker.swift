@@ -28,6 +28,8 @@ final class StreamWorker: Sendable {
         var isStalled = false
         var hasRegistered = false
         var refusal: String?
+        /// The last report of abandoned steps on each pipe.
+        var reports: [StreamClient.Address: [String]] = [:]
 
         var takesWork: Bool { !isClosing && !isStalled }
     }
@@ -53,6 +55,7 @@ final class StreamWorker: Sendable {
     static let freezeTime = OwnerTasks.silenceMax - .seconds(2)
     /// How long a closing worker waits for the nodes to acknowledge its last messages.
     private static let farewellTime: Duration = .seconds(3)
+    private static let reportInterval: Duration = .milliseconds(20)
     private static let pollTicks = Int(NodeTasks.pollWait / StreamPipe.tickInterval)
 
     /// Fulfilled when the workflows are registered.
@@ -65,6 +68,8 @@ final class StreamWorker: Sendable {
     private let starts = AsyncStream.makeStream(of: Start.self)
 
     init(_ worker: TaskWorker, code: BodyWorker, concurrency: Int, transport: any StreamTransport) {
+        var code = code
+        code.abandonedSteps = AbandonedSteps()
         (profile, self.code) = (code.profile(worker), code)
         client = StreamClient(.init(worker: worker.id, queue: worker.queue), transport: transport, loop: code.loop)
         state = Lock(State(leases: WorkerLeases(concurrency: concurrency)))
@@ -101,6 +106,13 @@ final class StreamWorker: Sendable {
                     try await loop.sleep(for: StreamPipe.tickInterval)
                     self.tick()
                 }
+            }
+            group.addTask(executorPreference: executor) {
+                for await _ in self.code.abandonedSteps.changes.rings {
+                    self.reportAbandonedSteps()
+                    try await loop.sleep(for: Self.reportInterval)
+                }
+                throw CancellationError()
             }
             group.addTask {
                 await self.runExecutions()
@@ -185,6 +197,7 @@ final class StreamWorker: Sendable {
         noticeFreeze()
         client.setHasRuns(state.withLock { !$0.leases.entries.isEmpty })
         client.tick()
+        reportAbandonedSteps()
         let live = client.liveAddresses
         let (unowned, outage) = state.withLock { state in
             state.session?.ticks += 1
@@ -201,6 +214,18 @@ final class StreamWorker: Sendable {
             }
         }
         ask()
+    }
+
+    /// Tells every node, because any of them may be down during a hold.
+    private func reportAbandonedSteps() {
+        let (ids, addresses) = (code.abandonedSteps.workflowIDs, client.addresses)
+        let live = client.liveAddresses
+        var reports = state.withLock { $0.reports.filter { addresses.contains($0.key) } }
+        for address in addresses where live.contains(address) && reports[address, default: []] != ids {
+            client.send(.abandoned(workflowIDs: ids), to: address)
+            reports[address] = ids
+        }
+        state.withLock { $0.reports = reports }
     }
 
     /// Greets a new keeper, or polls the known one.

@@ -29,6 +29,8 @@ struct Lifecycle {
     var isFunctionHere = false
     /// Whether the execution stopped with no step running, so that it leaves none in doubt.
     var hasStoppedInOrder = false
+    /// Whether the execution counts in `AbandonedSteps`.
+    var hasAbandonedSteps = false
     /// On the owner, the tasks and requests that have left the node and have no recorded outcome.
     var dispatchedSteps: Set<StepKey> = []
     /// No step has started that was reached or due after this time, unless a drain has been undone since.

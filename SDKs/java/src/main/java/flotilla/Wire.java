@@ -92,6 +92,7 @@ final class Wire {
     static final int FLAG_COMPARE = 512;
     static final int FLAG_INEXACT = 1024;
     static final int FLAG_UNSTARTED = 2048;
+    static final int FLAG_ABANDONED = 4096;
 
     private Wire() {}
 }

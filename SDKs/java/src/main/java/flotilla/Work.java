@@ -8,7 +8,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Predicate;
 
-/** An attempt, a query, an object's method or a service's instance. It is answered exactly once. */
+/** An attempt, a query, an object's method or a service's instance. It is answered once, or twice if it is abandoned. */
 final class Work {
     final Host host;
     final Frame frame;
@@ -120,11 +120,11 @@ final class Work {
                 lock.unlock();
             }
         });
-        if (abandons) answer(failure(Errors.BRANCH_CANCELLED));
+        if (abandons) answer(failure(Errors.BRANCH_CANCELLED).flags(Wire.FLAG_ABANDONED));
     }
 
     private void answer(Frame outcome) {
-        if (!isAnswered.compareAndSet(false, true)) return;
+        if (isAnswered.getAndSet(true) && outcome.has(Wire.FLAG_ABANDONED)) return;
         host.works.remove(frame.call);
         host.link.enqueue(outcome.call(frame.call).encode());
         host.link.flushSoon();

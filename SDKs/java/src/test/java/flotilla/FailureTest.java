@@ -170,6 +170,23 @@ class FailureTest {
     }
 
     @Test
+    void aHoldNamesTheRunOfAnAbandonedAttemptUntilItReturns() throws InterruptedException {
+        var release = new Semaphore(0);
+        Workflow<Void, String> stubborn = workflow("stubborn", w -> w.step("s", String.class,
+                Retry.attempts(2).attemptTimeout(Duration.ofSeconds(1)), step -> {
+                    if (step.attempt() == 1) release.acquireUninterruptibly();
+                    return "done";
+                }));
+        try (Node node = node(stubborn).open()) {
+            start(node, stubborn).result().join();
+            String status = node.request("POST", "/v1/fleet/hold", Json.object()).join().toString();
+            release.release();
+            assertTrue(status.contains("interruptedRuns"), status);
+            while (node.request("GET", "/v1/fleet/hold", null).join().toString().contains("interruptedRuns")) Thread.sleep(10);
+        }
+    }
+
+    @Test
     void closingEndsDespiteAStepThatIgnoresInterrupts() {
         var release = new Semaphore(0);
         Workflow<Void, String> stubborn = workflow("stubborn", w -> w.step("s", String.class, step -> {
