@@ -276,18 +276,48 @@ struct ServiceReleaseTests {
         #expect(world.ready("a").map(\.node) == [used[1], used[1]])
     }
 
-    @Test("an atomic blueprint does not roll back to a version whose rollout was unfinished")
-    func atomicHotfix() throws {
+    @Test(
+        "an atomic blueprint does not roll back to a version whose rollout was unfinished", arguments: [UInt32(1), 3])
+    func atomicHotfix(atomicFrom: UInt32) throws {
         var world = try World(nodes: 3, level: FeatureLevel.release4)
         world.broken = [WorkflowType("a", version: 3)]
         for version in [UInt32(1), 2, 3] {
             let known = world.state.services.blueprint(named: "default")?.revision ?? 0
             var blueprint = Blueprint(name: "default", revision: known, services: [spec(version, 4, .canary)])
-            blueprint.isAtomic = true
+            blueprint.isAtomic = version >= atomicFrom
             try world.apply([.changeServices(.apply(blueprint))])
             try world.pass(steps: version == 3 ? 30 : 2)
         }
         #expect(world.versions("a") == [1, 1, 1, 1])
+    }
+
+    /// Applies atomic blueprints, of which only the first settles. Version 2 of `a` fails.
+    private func rolledBack(_ applies: [ServiceSpec]...) throws -> World {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        world.broken = [WorkflowType("a", version: 2)]
+        for specs in applies {
+            let known = world.state.services.blueprint(named: "default")?.revision ?? 0
+            var blueprint = Blueprint(name: "default", revision: known, services: specs)
+            blueprint.isAtomic = true
+            try world.apply([.changeServices(.apply(blueprint))])
+            if known == 0 { try world.pass(steps: 10) }
+        }
+        try world.pass(steps: 30)
+        return world
+    }
+
+    @Test("an atomic rollback scales up neither a singleton nor a stopped version", arguments: [0, 1])
+    func atomicSize(instances: Int) throws {
+        let world = try rolledBack([spec(1, instances)], [spec(2, 2)], [spec(2, 3)])
+        #expect(world.versions("a") == Array(repeating: 1, count: instances))
+    }
+
+    @Test("an atomic rollback restores what the restored version depends on")
+    func atomicDependency() throws {
+        var old = spec(1, 1)
+        old.after = ["b"]
+        let other = ServiceSpec(name: "b", version: 1, instances: 2)
+        #expect(try rolledBack([old, other], [spec(2, 1), other], [spec(2, 1)]).versions("a") == [1])
     }
 
     @Test("a canary starts no second copy of a version that was a singleton")

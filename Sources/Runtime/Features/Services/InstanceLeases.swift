@@ -109,7 +109,10 @@ final class InstanceLeases: Sendable {
         do {
             let group = try await core.hosted.group(ManagementState.group)
             guard let leader = try await group.membership().leader else { return false }
-            let granted = try await ask(RenewServices(node: core.node), leader)
+            var request = RenewServices(node: core.node)
+            let shortest = state.withLock { $0.leases.values.map(\.length).min() } ?? .zero
+            request.patience = max(request.patience, shortest / Self.renewals)
+            let granted = try await ask(request, leader)
             let waiting = state.withLock { state in
                 granted.instances.compactMap { number -> Promise<Void>? in
                     guard var lease = state.leases[number] else { return nil }

@@ -14,7 +14,9 @@ package struct RenewServices: RemoteRequest {
     /// Who asks.
     package var node: UInt64
     /// Short, so that another leader is asked while the lease lasts.
-    package var patience: Duration { .milliseconds(250) }
+    package var patience: Duration = .milliseconds(250)
+
+    private enum CodingKeys: String, CodingKey { case node }
 
     package init(node: NodeID) { self.node = node.rawValue }
 }

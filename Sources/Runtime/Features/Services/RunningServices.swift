@@ -147,6 +147,10 @@ extension RunningServices: ServiceOperations {
                 throw NodeError(
                     .refused, "\(name) is already being rolled back; apply a blueprint to choose another version")
             }
+            if let release, release.cause == .rollback, release.former == nil {
+                throw NodeError(
+                    .refused, "\(name) was already rolled back; apply a blueprint to choose another version")
+            }
         }
         try await propose(.steer(service: name, action.step, reason: reason))
         // The next status from this node shows the change.

@@ -94,6 +94,13 @@ extension FleetServices {
         var blueprint = blueprint
         blueprint.former = blueprint.isAtomic ? known?.services : nil
         // A blueprint whose rollout is unfinished is no fallback.
+        if level >= FeatureLevel.release4, blueprint.isAtomic, var proven = known, proven.former == nil {
+            proven.services = proven.services.map { spec in
+                guard let release = releases[spec.name], !release.isDone, release.cause == .change else { return spec }
+                return release.former.flatMap { release.specs[$0] } ?? spec
+            }
+            if proven.problems.isEmpty { blueprint.former = proven.services }
+        }
         if level >= FeatureLevel.release4, blueprint.isAtomic, let known, let earlier = known.former,
             known.services.compactMap({ releases[$0.name] }).contains(where: {
                 !$0.isDone && $0.cause == .change && $0.former != nil

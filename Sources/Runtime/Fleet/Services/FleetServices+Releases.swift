@@ -138,10 +138,19 @@ extension Blueprint {
             guard let wanted = next[old.name] else { return nil }
             if wanted.runsSame(as: old, atLevel: level) { return wanted }
             var spec = old
-            if wanted.instances != applied.instances { spec.keepSize(of: wanted) }
+            // Scaling another version neither multiplies a singleton nor starts a stopped version.
+            let isFixed = old.isSingle || old.instances == 0 && applied.instances != 0
+            if wanted.instances != applied.instances, wanted.instances == 0 || !isFixed { spec.keepSize(of: wanted) }
             return spec
         }
         let names = Set((earlier + services).map(\.name))
-        return (kept + next.services.filter { !names.contains($0.name) }).sorted { $0.name < $1.name }
+        var all = kept + next.services.filter { !names.contains($0.name) }
+        // A restored version cannot start without the services that it depends on.
+        while true {
+            let missing = Set(all.flatMap { $0.after + $0.placement.near }).subtracting(all.map(\.name))
+            let needed = earlier.filter { missing.contains($0.name) }
+            if needed.isEmpty { return all.sorted { $0.name < $1.name } }
+            all += needed
+        }
     }
 }

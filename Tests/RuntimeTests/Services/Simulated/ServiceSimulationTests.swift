@@ -198,8 +198,30 @@ struct ServiceSimulationTests {
                 let lines = try await simulation.node(node).services.logs(of: "web").lines.map(\.text)
                 #expect(lines.contains("about to crash in=11s") && lines.contains("flotilla: its function returned"))
             }
+            try await simulation.wait(until: "it is stable") { try await services.status().first?.state == .stable }
+            let error = await #expect(throws: NodeError.self) { try await services.undo("web") }
+            #expect(error?.message.contains("was already rolled back") == true)
             simulation.crash(3)
             #expect(try await services.logs(of: "web").missingNodes == [3])
+        }
+    }
+
+    @Test("singletons keep their leases on slow links if the failure timeout allows for them")
+    func slowLinks() async throws {
+        let (witness, names) = (Witness(), ["a", "b", "c"])
+        let configure: @Sendable (inout NodeConfiguration) -> Void = {
+            $0.executorFailureTimeout = .seconds(4)
+            $0.groups.electionTicks = 40
+            $0.groups.failureTimeout = .milliseconds(1_200)
+        }
+        let services = names.map { witness.service($0) }
+        try await withSimulation(seed: 1, services: services, configure: configure) { simulation in
+            await simulation.advance(by: .seconds(2))
+            simulation.conditions = LinkConditions(delay: .milliseconds(120)...(.milliseconds(125)))
+            try await simulation.node(1).services.apply(["services": ["a": [:], "b": [:], "c": [:]]])
+            for name in names { try await simulation.until(name, isReady: 1) }
+            await simulation.advance(by: .seconds(20))
+            #expect(witness.all.count == 3 && Set(witness.running.map(\.node)).count == 3)
         }
     }
 
