@@ -71,7 +71,19 @@ public struct DurableObject<State: Codable & Sendable>: RegisterableWorkflow {
         WorkflowDefinition(type: type) { input, context in
             let body = ObjectBody(object: self, context: context)
             if context.execution.semantics == .v1 { try await body.replayCalls(input) }
-            try await body.serve(input)
+            do {
+                try await body.serve(input)
+            } catch let error as WorkflowError
+                where [.unencodable, .unknownPayloadKey, .damagedPayload].contains(error.code)
+                && !context.execution.isDryRun
+                && !context.execution.isOver
+            {
+                // A failed object would never answer again.
+                context.execution.note(
+                    mismatch: "object '\(name)' cannot encode a payload: \(error.message.cut(1_000)); correct that, "
+                        + "then resume the run")
+                throw context.execution.halt(.mismatch)
+            }
         }
     }
 }

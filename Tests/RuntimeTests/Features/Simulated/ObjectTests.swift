@@ -128,4 +128,31 @@ import Testing
             #expect(try await ask("POST", ["v1", "objects", "none", "a", "add"], #"{"input":1}"#).0 == 422)
         }
     }
+
+    private final class Flaky: PayloadCodec {
+        let name = "flaky"
+        let isDown = Lock(true)
+        func encode(_ bytes: [UInt8]) throws(PayloadError) -> [UInt8]? {
+            if bytes == Array("105".utf8), isDown.withLock({ $0 }) { throw PayloadError(.unencodable, "no vault") }
+            return nil
+        }
+        func decode(_ bytes: [UInt8]) -> [UInt8] { bytes }
+    }
+
+    @Test("a codec's error pauses an object, which keeps its state and the call")
+    func codecError() async throws {
+        let codec = Flaky()
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.codec = PayloadCoding([codec]) }
+        try await withSimulation(seed: 1, nodes: 3, workflows: [Self.account], configure: configure) { simulation in
+            let node = try simulation.node(1)
+            #expect(try await node.call(Self.account, "a", Self.add, 1) == 101)
+            await #expect(throws: WorkflowError.self) {
+                try await node.call(Self.account, "a", Self.add, 4, callID: "c", timeout: .seconds(5))
+            }
+            try #require(try await node.describe("object.account/a").info.status == .paused)
+            codec.isDown.withLock { $0 = false }
+            try await node.control("object.account/a", .resume)
+            #expect(try await node.call(Self.account, "a", Self.add, 4, callID: "c") == 105)
+        }
+    }
 }
