@@ -44,12 +44,14 @@ extension JSONValue {
 package protocol JSONOutput {
     /// Collects the elements of an array while they are read.
     associatedtype Elements: JSONElements<Self>
+    /// Collects the members of an object while they are read.
+    associatedtype Members: JSONElements<(key: String, value: Self)>
 
     /// - Parameter digits: a number as it is written, unless it is a whole one that 64 bits hold.
     init(_ scalar: JSONValue, digits: String?)
     init(elements: Elements)
     /// - Throws: for a key that stands twice.
-    init(members: [(key: String, value: Self)]) throws(JSONError)
+    init(members: Members) throws(JSONError)
 }
 
 package protocol JSONElements<Element> {
@@ -84,7 +86,7 @@ package struct JSONParser<Output: JSONOutput> {
             _ = try document()
             return nil
         }
-        let members = try object(depth: 0)
+        let members = try object([(key: String, value: Output)].self, depth: 0)
         skipSpace()
         guard position == bytes.count else { throw syntax("unexpected data after the document") }
         return members
@@ -104,7 +106,7 @@ package struct JSONParser<Output: JSONOutput> {
         }
         skipSpace()
         switch peek {
-        case UInt8(ascii: "{"): return try Output(members: try object(depth: depth))
+        case UInt8(ascii: "{"): return try Output(members: try object(Output.Members.self, depth: depth))
         case UInt8(ascii: "["): return Output(elements: try array(Output.Elements.self, depth: depth))
         case UInt8(ascii: "\""): return Output(.string(try string()), digits: nil)
         case UInt8(ascii: "t"): return try word("true", .bool(true))
@@ -116,9 +118,11 @@ package struct JSONParser<Output: JSONOutput> {
         }
     }
 
-    private mutating func object(depth: Int) throws(JSONError) -> [(key: String, value: Output)] {
+    private mutating func object<Members: JSONElements<(key: String, value: Output)>>(_: Members.Type, depth: Int)
+        throws(JSONError) -> Members
+    {
         position += 1
-        var members: [(key: String, value: Output)] = []
+        var members = Members()
         skipSpace()
         if take("}") { return members }
         repeat {

@@ -124,25 +124,38 @@ extension JSONText: JSONOutput {
     }
 
     package init(members: [(key: String, value: JSONText)]) throws(JSONError) {
-        self.init(ordered: try Self.sorted(members))
-    }
-
-    /// - Throws: for a key that appears twice.
-    fileprivate static func sorted<Value>(_ members: [(key: String, value: Value)]) throws(JSONError) -> [(
-        key: String, value: Value
-    )] {
         let sorted = members.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
         for (one, next) in zip(sorted, sorted.dropFirst()) where one.key.utf8.elementsEqual(next.key.utf8) {
-            throw JSONError(.duplicateKey, "key '\(next.key)' appears twice in one object")
+            throw JSONError(duplicate: next.key)
         }
-        return sorted
+        self.init(ordered: sorted)
     }
+}
+
+extension JSONError {
+    fileprivate init(duplicate key: String) { self.init(.duplicateKey, "key '\(key)' appears twice in one object") }
 }
 
 private struct VerbatimJSON: JSONOutput {
     struct Elements: JSONElements {
         var text = JSONText.Elements()
         mutating func append(_ element: VerbatimJSON) { text.append(element.text) }
+    }
+
+    /// An object that is written while it is read, so that a request costs little before its limits are checked.
+    struct Members: JSONElements {
+        var bytes = [UInt8(ascii: "{")]
+        /// The positions of the keys, without their quotes.
+        var keys: [Range<Int>] = []
+
+        mutating func append(_ member: (key: String, value: VerbatimJSON)) {
+            if bytes.count > 1 { bytes.append(UInt8(ascii: ",")) }
+            let start = bytes.count
+            JSONValue.write(member.key, to: &bytes)
+            keys.append(start + 1..<bytes.count - 1)
+            bytes.append(UInt8(ascii: ":"))
+            bytes += member.value.text.bytes
+        }
     }
 
     let text: JSONText
@@ -152,9 +165,16 @@ private struct VerbatimJSON: JSONOutput {
     }
     init(elements: Elements) { text = JSONText(elements: elements.text) }
 
-    init(members: [(key: String, value: VerbatimJSON)]) throws(JSONError) {
-        if members.count > 1 { _ = try JSONText.sorted(members) }
-        text = JSONText(ordered: members.map { ($0.key, $0.value.text) })
+    init(members: Members) throws(JSONError) {
+        var bytes = members.bytes
+        let keys = bytes.withUnsafeBufferPointer { bytes in
+            members.keys.sorted { bytes[$0].lexicographicallyPrecedes(bytes[$1]) }
+        }
+        for (one, next) in zip(keys, keys.dropFirst()) where bytes[one] == bytes[next] {
+            throw JSONError(duplicate: String(decoding: bytes[next], as: UTF8.self))
+        }
+        bytes.append(UInt8(ascii: "}"))
+        text = JSONText(valid: bytes)
     }
 }
 
