@@ -63,6 +63,8 @@ package protocol RunningFeature: Sendable {
 
     /// Its background work, until the task is cancelled.
     func run() async
+    /// Finishes work for other nodes before the node's tasks are cancelled.
+    func drain(until deadline: MonotonicTime, unless isKilled: @Sendable () -> Bool) async
     /// Hands its work over when the node shuts down. The task is cancelled already.
     func stop(until deadline: MonotonicTime) async
     /// Called on the loop.
@@ -79,6 +81,7 @@ extension RunningFeature {
     package var isIdle: Bool { true }
     package var continuingRuns: [String] { [] }
     package func run() async {}
+    package func drain(until deadline: MonotonicTime, unless isKilled: @Sendable () -> Bool) async {}
     package func stop(until deadline: MonotonicTime) async {}
     package func tick() {}
     package func managementDidChange(_ change: ManagementChange) {}

@@ -244,6 +244,8 @@ final class NodeServices: Sendable {
     func drain() async {
         guard !environment.isKilled() else { return }
         await engines.drain(hasPeers: directory.read { $0.nodes.count } > 1, unless: environment.isKilled)
+        let deadline = core.loop.now.advanced(by: configuration.limits.stepGracePeriod)
+        for feature in features { await feature.drain(until: deadline, unless: environment.isKilled) }
         guard configuration.leavesOnStop else { return }
         hasStoppedSteps.withLock { $0 = true }
         machines.holdChanges.ring()

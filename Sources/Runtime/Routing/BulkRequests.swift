@@ -204,6 +204,37 @@ extension WorkflowRouter {
     }
 }
 
+/// Asks whether a run has undelivered messages. Sent only from `FeatureLevel.release4` on.
+struct CheckOutbox: RunRequest {
+    typealias Reply = Bool
+    static let name = "check-outbox"
+    var id: String
+
+    var subject: String? { id }
+    var patience: Duration { .seconds(3) }
+    func perform(on engine: WorkflowEngine) async throws -> Bool {
+        try await engine.recordedRun(RunKey(defaultNamespace, id)).hasUndeliveredMessages
+    }
+}
+
+extension WorkflowRouter {
+    /// Waits up to two seconds for a run's messages to reach other runs. Below `FeatureLevel.release4`, it cannot ask.
+    /// - Returns: false if some may still be on their way.
+    package func awaitDeliveries(from id: String) async throws -> Bool {
+        guard core.featureLevel.agreed >= FeatureLevel.release4 else { return true }
+        let deadline = core.loop.now.advanced(by: .seconds(2))
+        do {
+            while try await perform(CheckOutbox(id: id), on: id) {
+                guard core.loop.now < deadline else { return false }
+                try await core.loop.sleep(for: .milliseconds(20))
+            }
+            return true
+        } catch let error as WorkflowError {
+            return error.code == .notFound
+        }
+    }
+}
+
 /// Asks how many runs have ever left a group.
 package struct CountDepartures: RunRequest {
     package static let name = "departures"

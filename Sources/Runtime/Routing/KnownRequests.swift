@@ -38,6 +38,7 @@ package struct KnownRequests: Sendable {
         known.add(CloseChild.self)
         known.add(RetryChild.self)
         known.add(CheckCleanup.self)
+        known.add(CheckOutbox.self)
         known.add(ForkRunRequest.self)
         known.add(DescribeQueue.self)
         known.add(SetQueue.self)

@@ -81,6 +81,11 @@ private struct BulkStart {
         let verb = action == .prune ? "delete" : name
         let what = "\(verb) \(number) \(number == "1" ? String(subject.rawValue.dropLast()) : subject.rawValue)"
         let unavailable = count.unavailableParts
+        if subject == .jobs, action == .cancel || action == .pause, !options.has("json") {
+            Terminal.writeLine(
+                "note: --all does not stop recurring jobs; see 'flotilla job list --recurring', and \(verb) each by its ID",
+                to: .error)
+        }
         if options.has("dry-run") || number == "0" {
             if options.has("json") {
                 Terminal.writeJSON(count)

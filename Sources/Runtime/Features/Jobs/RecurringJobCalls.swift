@@ -135,8 +135,15 @@ extension WorkflowRouter {
             }
         case .cancel:
             try await controlRun(runID, .terminate, reason: reason)
+            // The list misses an occurrence that is still in the outbox.
+            let isComplete = try await awaitDeliveries(from: runID)
             try await forOccurrences(of: id, [.running, .parked, .paused]) {
                 try await controlRun($0.workflowID, .terminate, reason: reason)
+            }
+            guard isComplete else {
+                throw WorkflowError(
+                    .unavailable,
+                    "job '\(id)' is cancelled, but its last occurrence may still start; repeat the request")
             }
         case .retry: throw WorkflowError(.wrongState, "a recurring job cannot be retried")
         }

@@ -17,13 +17,14 @@ extension Feature {
 struct RunningJobs: RunningFeature, JobDestinationSource {
     let answers: [NodeAnswer]
     private let desk: DeliveryDesk
+    private let leader: LeaderDelivery
 
     init(_ context: FeatureContext) {
         let (router, settings) = (context.router, context.settings[JobSettings.self])
         desk = DeliveryDesk(
             node: router.core.node.rawValue, loop: router.core.loop, sender: context.sender ?? NoSender(),
             limits: settings.limits, random: router.random)
-        let leader = LeaderDelivery(router, desk: desk, logger: context.logger)
+        leader = LeaderDelivery(router, desk: desk, logger: context.logger)
         answers = [leader.answer]
         router.engines.tools.add(desk)
         if settings.sender == .leader { router.engines.tools.add(leader) }
@@ -31,6 +32,10 @@ struct RunningJobs: RunningFeature, JobDestinationSource {
 
     var warnings: [String] { desk.warning.map { [$0] } ?? [] }
     var jobDestinations: [JobDestination] { desk.destinations }
+
+    func drain(until deadline: MonotonicTime, unless isKilled: @Sendable () -> Bool) async {
+        await leader.drain(until: deadline, unless: isKilled)
+    }
 
     func addMetrics(to page: inout MetricsPage) async { desk.figures.add(to: &page) }
 }

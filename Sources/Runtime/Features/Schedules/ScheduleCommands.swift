@@ -35,14 +35,14 @@ package enum ScheduleCommands {
         body["name"] = .string(options.arguments[0])
         if options.has("paused") { body["paused"] = .bool(true) }
         return try APIClient.parse(
-            try APIClient(options).send("POST", "/v1/schedules", body: JSONText(.object(body))).body)
+            try APIClient(options).send("POST", "/v1/schedules", body: withInput(body, options)).body)
     }
 
     private static let replace = command(
         "replace", "Replaces a schedule's timing and workflow.", ["NAME", "TYPE"], timing
     ) { options in
         try APIClient.parse(
-            try APIClient(options).send("PUT", path(options), body: JSONText(.object(try schedule(options)))).body)
+            try APIClient(options).send("PUT", path(options), body: withInput(schedule(options), options)).body)
     }
 
     private static let describe = command("describe", "Shows a schedule and its recent firings.", ["NAME"], []) {
@@ -134,10 +134,15 @@ package enum ScheduleCommands {
         }
     }
 
+    /// Adds the input as it was typed, so that `1.0` and the order of keys reach the workflow.
+    private static func withInput(_ body: [String: JSONValue], _ options: ParsedOptions) throws -> JSONText {
+        let input = try SharedOptions.input(options)
+        do { _ = try input.value } catch { throw options.fail("--input: \(error.message)") }
+        return .object(body, ["input": input])
+    }
+
     private static func schedule(_ options: ParsedOptions) throws -> [String: JSONValue] {
-        var body: [String: JSONValue] = [
-            "workflow": .string(options.arguments[1]), "input": try SharedOptions.value(options),
-        ]
+        var body: [String: JSONValue] = ["workflow": .string(options.arguments[1])]
         body["options"] = try StartOptionFlags.value(options)
         body["cron"] = options.string("cron").map(JSONValue.string)
         body["timeZone"] = options.string("time-zone").map(JSONValue.string)

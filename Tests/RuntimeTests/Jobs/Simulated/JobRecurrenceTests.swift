@@ -208,4 +208,22 @@ struct JobRecurrenceTests {
             #expect(sent == ["job_id": "u", "type": "unico", "timestamp": due, "data": ["a": 1]])
         }
     }
+
+    @Test("a cancellation reaches an occurrence that is being started")
+    func cancelledWhileFiring() async throws {
+        try await withReceivers { simulation, receivers in
+            receivers.answer { _, _ in .status(429) }
+            let jobs = try simulation.node(1).jobs
+            for number in 0..<60 {
+                try await jobs.create(Job(Self.url, .every(seconds: 9_000)), id: "r\(number)")
+                // The cancellation may come first, and the trigger then fails.
+                async let triggered = try? jobs.trigger("r\(number)")
+                await simulation.advance(by: .microseconds(500 * number))
+                try await jobs.cancel("r\(number)")
+                _ = await triggered
+            }
+            await simulation.advance(by: .seconds(2))
+            #expect(try await jobs.list(JobFilter(status: .open)).jobs.isEmpty)
+        }
+    }
 }

@@ -140,4 +140,17 @@ struct JobTurnTests {
             try await simulation.wait(until: "all have arrived") { receivers.arrivals.count == 6 }
         }
     }
+
+    @Test("a leader that stops finishes the requests of other nodes, and starts no more")
+    func stoppingLeader() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { ($0.jobs.sender, $0.jobs.atOnce) = (.leader, 4) }
+        try await withReceivers(takes: .seconds(5), configure: configure) { simulation, receivers in
+            let leader = try #require(try await simulation.node(1).status().groups.first { $0.group == 2 }?.leader)
+            try await createAll(simulation, 0..<12) { Job("https://shop.example/\($0)") }
+            await simulation.advance(by: .seconds(1))
+            await simulation.stop(Int(leader))
+            for number in 0..<12 { _ = try await simulation.until("\(number)", is: .delivered) }
+            #expect(receivers.arrivals.count == 12)
+        }
+    }
 }

@@ -12,6 +12,8 @@ package struct LeaderDelivery: Sendable {
     private let router: WorkflowRouter
     private let desk: DeliveryDesk
     private let logger: FlotillaLogger
+    /// The requests that this node is sending for others.
+    private let sending = Lock((count: 0, isClosed: false))
 
     /// A request waits at the leader for so long and is then offered again, since no cancellation reaches it there.
     fileprivate static let turnWait: Duration = .seconds(2)
@@ -23,12 +25,34 @@ package struct LeaderDelivery: Sendable {
 
     /// Every node answers, whatever its own setting is, so that the setting can change one node at a time.
     package var answer: NodeAnswer {
-        NodeAnswer(to: SendJob.self) { [desk] job in
+        NodeAnswer(to: SendJob.self) { [self] job in
             let name = job.delivery.destination
             let wait = desk.isDown(name) ? .zero : Self.turnWait
-            var reply = SendJob.Reply(try await desk.deliver(job.delivery, within: wait) { job.request })
+            var reply = SendJob.Reply(try await send(job, within: wait))
             reply.isDown = desk.isDown(name)
             return reply
+        }
+    }
+
+    private func send(_ job: SendJob, within wait: Duration) async throws -> DeliveryDesk.Exchange? {
+        guard !sending.withLock({ $0.isClosed }), let ticket = try await desk.turn(job.delivery, within: wait) else {
+            return nil
+        }
+        var exchange: DeliveryDesk.Exchange?
+        sending.withLock { $0.count += 1 }
+        defer {
+            desk.end(ticket, isUp: exchange?.isUp)
+            sending.withLock { $0.count -= 1 }
+        }
+        if !sending.withLock({ $0.isClosed }) { exchange = try await desk.send(job.request) }
+        return exchange
+    }
+
+    /// Declines further requests of other nodes, and waits for those in flight.
+    func drain(until deadline: MonotonicTime, unless isKilled: @Sendable () -> Bool) async {
+        sending.withLock { $0.isClosed = true }
+        while sending.withLock({ $0.count }) > 0, desk.loop.now < deadline, !isKilled() {
+            do { try await desk.loop.sleep(for: .milliseconds(10)) } catch { return }
         }
     }
 
