@@ -48,15 +48,18 @@ package struct BulkOrder: Codable, Sendable {
         package init(name: String, value: [UInt8]) { (self.name, self.value) = (name, value) }
     }
 
-    /// A signal, a move or a cancellation. It can leave a run in the filter, so each later execution would be listed again.
+    /// A signal, move, pause or cancellation. It can leave a run in the filter, so each later execution would be listed again.
     package struct Change: Codable, Hashable, Sendable {
         var signal: String?
         var sender: String
         var target: WorkflowTarget?
         /// When the operation began, if it cancels runs.
         var cancelsFrom: Int64?
+        /// When the operation began, if it pauses runs.
+        var pausesFrom: Int64?
 
         func isApplied(to run: Run) -> Bool {
+            if let pausesFrom { return run.formerPauseAt > pausesFrom }
             if let cancelsFrom { return run.formerCancellationAt >= cancelsFrom }
             return target?.isReached(by: run)
                 ?? (signal.flatMap { run.messages?.senders[Mailbox(.signal, $0).sender(sender)] } != nil)
@@ -89,7 +92,8 @@ package struct BulkOrder: Codable, Sendable {
     package var change: Change {
         Change(
             signal: signal?.name, sender: sender, target: target,
-            cancelsFrom: action == .cancel && target == nil ? filter.createdBefore : nil)
+            cancelsFrom: action == .cancel && target == nil ? filter.createdBefore : nil,
+            pausesFrom: action == .pause && target == nil ? filter.createdBefore : nil)
     }
 
     /// Whether it frees the slots of runs, which would start the queued ones.
@@ -107,7 +111,7 @@ package struct BulkOrder: Codable, Sendable {
             case .cancel:
                 run.cancellation != nil && !run.isStoppedByTimeout && !awaitsParent || change.isApplied(to: run)
             case .terminate: run.status == .terminated
-            case .pause: run.status == .paused
+            case .pause: run.status == .paused || change.isApplied(to: run)
             // A run that has paused or failed again is not changed a second time.
             case .resume:
                 run.status != .paused && !run.hasUnfinishedCleanup || run.intervention?.requestedAt ?? 0 > began

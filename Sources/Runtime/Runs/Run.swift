@@ -152,6 +152,7 @@ package struct Run: Sendable {
         var time: Int64 = 0
         var pausedOwner: PausedOwner?
         var formerCancellationAt: Int64 = 0
+        var formerPauseAt: Int64 = 0
         var isClosedByParentsTimeout = false
         var expectsCancellation = false
     }
@@ -240,6 +241,12 @@ package struct Run: Sendable {
         set { changeInterruption { $0.pausedOwner = newValue } }
     }
 
+    /// The start of the last pause that was resumed, or 0. From `FeatureLevel.release4` on.
+    var formerPauseAt: Int64 {
+        get { interruption?.formerPauseAt ?? 0 }
+        set { changeInterruption { $0.formerPauseAt = newValue } }
+    }
+
     /// The time of the last cancellation of an earlier execution, or 0. From `FeatureLevel.release4` on.
     var formerCancellationAt: Int64 {
         get { interruption?.formerCancellationAt ?? 0 }
@@ -258,9 +265,10 @@ package struct Run: Sendable {
         set { changeInterruption { $0.expectsCancellation = newValue } }
     }
 
-    /// Clears what only the group needs to know about cancellations.
+    /// Clears what only the group needs to know about cancellations and pauses.
     package mutating func forgetCancellationNotes() {
         (formerCancellationAt, isClosedByParentsTimeout, expectsCancellation) = (0, false, false)
+        formerPauseAt = 0
     }
 
     private mutating func changeInterruption(_ change: (inout Interruption) -> Void) {

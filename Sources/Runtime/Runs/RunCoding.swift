@@ -90,6 +90,7 @@ extension Run {
         writer.signed(116, formerCancellationAt)
         writer.bool(117, isClosedByParentsTimeout)
         writer.bool(118, expectsCancellation)
+        writer.signed(119, formerPauseAt)
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -211,6 +212,7 @@ private struct RunHeader {
     var semantics = SemanticsVersion.v1
     var interruptedAt: Int64 = 0
     var formerCancellationAt: Int64 = 0
+    var formerPauseAt: Int64 = 0
     var isClosedByParentsTimeout = false
     var expectsCancellation = false
     var pausedOwner: Run.PausedOwner?
@@ -298,6 +300,7 @@ private struct RunHeader {
         case 116: formerCancellationAt = try reader.signed()
         case 117: isClosedByParentsTimeout = try reader.bool()
         case 118: expectsCancellation = try reader.bool()
+        case 119: formerPauseAt = try reader.signed()
         default: throw reader.unknownField(in: "a run")
         }
     }
@@ -336,6 +339,7 @@ private struct RunHeader {
         (run.semantics, run.interruptedAt, run.formerCancellationAt) = (semantics, interruptedAt, formerCancellationAt)
         run.isClosedByParentsTimeout = isClosedByParentsTimeout
         run.expectsCancellation = expectsCancellation
+        run.formerPauseAt = formerPauseAt
         (run.pausedOwner, run.retryPlan) = (pausedOwner, retryPlan)
         (run.tenure, run.wakeAt) = (tenure, wakeAt)
         (run.gate, run.queueRecord, run.successor) = (gate, queueRecord, successor)

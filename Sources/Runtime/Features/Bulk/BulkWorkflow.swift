@@ -292,7 +292,7 @@ private struct BulkRunner {
         var left = batch.targets
         while !left.isEmpty {
             let ids = Set(left.map(\.id))
-            let ready = left.indices.filter { left[$0].follows.map(ids.contains) != true }
+            let ready = left.indices.filter { (left[$0].follows ?? left[$0].parent).map(ids.contains) != true }
             // IDs that were reused can form a cycle.
             let places = ready.isEmpty ? [0] : ready.prefix(breadth)
             let targets = places.map { left[$0] }[...]
@@ -366,10 +366,6 @@ private struct BulkRunner {
             let message = "it is a durable object, and would lose its state; to end it, select it by type or ID"
             return .refused(BulkOperation.Failure(id: target.id, message: message))
         }
-        if let parent = target.parent, !InternalID.isInternal(parent) {
-            let message = "its parent '\(parent)' may have handled the timeout; retry the parent, or this run by its ID"
-            return .refused(BulkOperation.Failure(id: target.id, message: message))
-        }
         func warn(of ancestor: String) throws {
             guard state.order.filter.type != nil || state.order.filter.parent != nil else {
                 throw WorkflowError(
@@ -379,6 +375,17 @@ private struct BulkRunner {
             context.logger.warning("retrying '\(target.id)', although '\(ancestor)' has continued without it")
         }
         do {
+            if let parent = target.parent, !InternalID.isInternal(parent) {
+                // The retry of its parent may reopen it.
+                if target.checksAncestors == true, try await router.awaitDeliveries(from: parent),
+                    try await !router.perform(CheckSelection(id: target.id, order: state.order), on: target.id)
+                {
+                    return .reply(.alreadyDone)
+                }
+                let message =
+                    "its parent '\(parent)' may have handled the timeout; retry the parent, or this run by its ID"
+                return .refused(BulkOperation.Failure(id: target.id, message: message))
+            }
             if target.checksAncestors == true,
                 let ancestor = try await router.compensatedAncestor(of: target.id, ifHandled: warn)
             {

@@ -41,7 +41,28 @@ struct RunningBulk: RunningFeature, BulkCalls {
     }
 
     func count(_ request: BulkRequest) async throws -> WorkflowCount {
-        try await router.count(order(for: request).filter)
+        let order = try await order(for: request)
+        let all = try await router.count(order.filter)
+        guard let ids = request.workflowIDs else { return all }
+        guard router.core.featureLevel.agreed >= FeatureLevel.release4 else {
+            throw WorkflowError(.unavailable, "a count with IDs works once all nodes are upgraded")
+        }
+        var (count, timeouts) = (WorkflowCount(asOf: all.asOf), order)
+        timeouts.filter.attributes[QueueAttribute.timedOut.text] = QueueAttribute.yes.text
+        for id in ids {
+            do {
+                guard try await router.perform(CheckSelection(id: id, order: order), on: id) else { continue }
+                let info = try await router.perform(DescribeRun(id: id, isBrief: true), on: id).info
+                count.byStatus[info.status, default: 0] += 1
+                if info.isQueued { count.queued += 1 }
+                if all.timedOut > 0, try await router.perform(CheckSelection(id: id, order: timeouts), on: id) {
+                    count.timedOut += 1
+                }
+            } catch let error as WorkflowError where error.code == .notFound {
+                continue
+            }
+        }
+        return count
     }
 
     func start(_ request: BulkRequest, id: String?) async throws -> (operation: BulkOperation, isNew: Bool) {

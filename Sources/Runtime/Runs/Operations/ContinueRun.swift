@@ -141,6 +141,7 @@ extension WorkflowState {
         if !former.hasAnsweredCancellation, former.status != .cancelled { next.cancellation = former.cancellation }
         if context.featureLevel >= FeatureLevel.release4 {
             next.formerCancellationAt = former.cancellation?.requestedAt ?? former.formerCancellationAt
+            next.formerPauseAt = former.formerPauseAt
             if former.cancellation == nil, !former.expectsCancellation { next.relations?.cancelsChildrenFrom = 0 }
             next.expectsCancellation = former.expectsCancellation && former.cancellation == nil
         }

@@ -165,6 +165,9 @@ extension WorkflowState {
             let owner = run.pausedOwner.flatMap { mayContinue(run, on: $0) ? $0.node : nil }
             transition(key) { run in
                 (run.status, run.owner) = (owner == nil ? .parked : .running, owner)
+                if context.featureLevel >= FeatureLevel.release4 {
+                    run.formerPauseAt = run.intervention?.requestedAt ?? 0
+                }
                 run.intervention = nil
                 run.traps = nil
             }

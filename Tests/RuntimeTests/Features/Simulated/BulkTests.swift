@@ -76,6 +76,7 @@ struct BulkTests {
             #expect(try await finish(request(.resume), node).done == 6)
             var some = request(.terminate)
             (some.ids, some.reason) = (["r0", "r1", "r1", "missing"], "why")
+            #expect(try await node.bulk.count(some).total == 2)
             let terminated = try await finish(some, node)
             #expect((terminated.total, terminated.done, terminated.skipped) == (3, 2, 1))
             #expect(try await node.describe("r1").info.reason == "why")
@@ -317,6 +318,21 @@ struct BulkTests {
                 let request = BulkRequest(.terminate, WorkflowFilter(type: type))
                 #expect(try await node.bulk.wait(for: node.bulk.start(request).id).done == (type == nil ? 0 : 1))
             }
+        }
+    }
+
+    @Test("a run that an operator has resumed is not paused again")
+    func resumedMeanwhile() async throws {
+        try await withSimulation(seed: 1, nodes: 1, workflows: Self.workflows) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(Self.looping, id: "loop", input: 0)
+            try await fill(Self.adding, 8, node)
+            let id = try await node.bulk.start(request(.pause, rate: 1)).id
+            await simulation.advance(by: .seconds(2))
+            try #require(try await node.describe("loop").info.status == .paused)
+            try await node.control("loop", .resume)
+            #expect(try await node.bulk.wait(for: id).done == 9)
+            #expect(try await node.describe("loop").info.status == .running)
         }
     }
 }

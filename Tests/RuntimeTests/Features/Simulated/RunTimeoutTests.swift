@@ -316,4 +316,19 @@ struct RunTimeoutTests {
             #expect(error?.message.contains(seconds == 0 ? "--from charge#0" : "first step that was undone") == true)
         }
     }
+
+    @Test("a bulk retry does not refuse a child that its parent's retry reopens")
+    func retriedWithParent() async throws {
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            try await context.child(Samples.held, id: "c", input: 0, options: Self.options).result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [parent, Samples.held]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(parent, id: "p", input: 0, options: Self.options)
+            await simulation.advance(by: .seconds(20))
+            let request = BulkRequest(.retry, WorkflowFilter(attributes: ["$timedOut": "true"]))
+            let operation = try await node.bulk.wait(for: node.bulk.start(request).id)
+            #expect(operation.total == 2 && operation.failures.isEmpty)
+        }
+    }
 }
