@@ -55,10 +55,11 @@ package struct RetryChild: RunRequest {
     package static let name = "retryChild"
     package var id: String
     package var parent: RunRelations.Parent
+    package var isWithdrawn: Bool?
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> Nothing {
-        try await engine.retryChild(id, of: parent)
+        try await engine.retryChild(id, of: parent, isWithdrawn: isWithdrawn == true)
         return Nothing()
     }
 }

@@ -6,7 +6,12 @@ extension Run {
 
     private var relationWarnings: [String] {
         if status == .completed, relations?.isClosedByParent == true {
-            return ["it has completed after its parent's end, so that parent has not compensated for it"]
+            return ["it has completed, but its parent ended without that result, and has not compensated for it"]
+        }
+        if status == .completed, cancellation != nil, let parent = relations?.parent,
+            !InternalID.isInternal(parent.workflowID)
+        {
+            return ["it has completed despite its cancellation; a cancelled parent may not have compensated for it"]
         }
         guard !status.isFinished, let relations else { return [] }
         var warnings = relations.outbox.elements.compactMap { $0.value.retryWarning }

@@ -65,7 +65,8 @@ extension NodeGroupAccess: OutboxAccess {
         case .retryChild:
             guard var parent = delivery.childsParent else { return DeliveryOutcome() }
             parent.retry = delivery.number
-            try await retry(child: id, of: parent)
+            let isWithdrawn = delivery.isWithdrawn && core.featureLevel.agreed >= FeatureLevel.release4
+            try await retry(child: id, of: parent, isWithdrawn: isWithdrawn)
         case .reportEnd:
             // A run that was tried again has not ended any more.
             guard let parent = delivery.parent, let end = delivery.end else { return DeliveryOutcome() }
@@ -75,9 +76,10 @@ extension NodeGroupAccess: OutboxAccess {
         return DeliveryOutcome()
     }
 
-    private func retry(child id: String, of parent: RunRelations.Parent) async throws {
+    private func retry(child id: String, of parent: RunRelations.Parent, isWithdrawn: Bool) async throws {
         do {
-            _ = try await router.perform(RetryChild(id: id, parent: parent), on: id)
+            _ = try await router.perform(
+                RetryChild(id: id, parent: parent, isWithdrawn: isWithdrawn ? true : nil), on: id)
         } catch let error as WorkflowError where error.code == .notFound {
             // Otherwise the parent would wait forever.
             let gone = WorkflowError(

@@ -25,6 +25,8 @@ package struct OutboxDelivery: Sendable {
     var sparesCleanup = false
     /// Whether an operator can reopen the sender.
     var mayBeRetried = false
+    /// See `Run.hasWithdrawn`.
+    var isWithdrawn = false
     /// See `RunRelations`.
     var cancelsChildrenFrom: Int64?
     /// The sender's workflow type.
@@ -213,6 +215,13 @@ package final class OutboxDispatcher<World: OutboxAccess>: Sendable {
                         \.value.workflowID)
                 }
                 guard let closing = closing ?? nil else { return }
+                if case let message = delivery.message, message.content == .retryChild {
+                    let isWithdrawn = try await world.leading(group) {
+                        $0.state.runs.resident(key)?.value.hasWithdrawn(message) == true
+                    }
+                    guard let isWithdrawn else { return }
+                    delivery.isWithdrawn = isWithdrawn
+                }
                 // The siblings that are failing hold slots too, or cannot be reached.
                 delivery.sparesSlot = state.withLock { state in
                     closing.contains {
@@ -319,6 +328,7 @@ extension OutboxDelivery {
             cancelsChildrenFrom = time
         }
         sparesSlot = message.followsParentsEnd && run.relations?.outbox.count ?? 0 > 1
+        isWithdrawn = run.hasWithdrawn(message)
         if message.content == .reportEnd { (parent, end) = (run.relations?.parent, WorkflowOutcome(run)) }
     }
 }

@@ -40,11 +40,11 @@ extension WorkflowEngine {
     }
 
     /// - Throws: `WorkflowError` with `unavailable` while the child is still cleaning up after its cancellation.
-    package func retryChild(_ id: String, of parent: RunRelations.Parent) async throws {
+    package func retryChild(_ id: String, of parent: RunRelations.Parent, isWithdrawn: Bool) async throws {
         let formerID = RunID(
             milliseconds: environment.loop.wallNow.nanoseconds / 1_000_000,
             random: (environment.random(), environment.random()))
-        try await proposing(.retryChild(workflowID: id, parent: parent, formerID: formerID))
+        try await proposing(.retryChild(workflowID: id, parent: parent, formerID: formerID, isWithdrawn: isWithdrawn))
     }
 
     private func proposing(_ operation: RelationOperation) async throws {

@@ -47,8 +47,9 @@ struct ClosedChildTests {
         }
     }
 
-    @Test("a child that completes despite its parent's cancellation leaves a warning", arguments: [0, 10])
-    func completed(cleanupSeconds: Int) async throws {
+    @Test(
+        "a child that completes despite its parent's cancellation leaves a warning", arguments: [0, 10], [false, true])
+    func completed(cleanupSeconds: Int, cancelsChild: Bool) async throws {
         let child = Workflow<Int, Int>("inner", version: 1) { _, context in
             try await context.step("charge") { try await $0.clock.sleep(for: .seconds(5)) }
             return 0
@@ -63,6 +64,7 @@ struct ClosedChildTests {
             let node = try simulation.node(1)
             try await node.start(parent, id: "p", input: 0)
             await simulation.advance(by: .seconds(2))
+            if cancelsChild { try await node.control("c", .cancel) }
             try await node.control("p", .cancel)
             await simulation.advance(by: .seconds(15))
             let warnings = try await node.describe(cleanupSeconds == 0 ? "c" : "p").warnings
@@ -88,5 +90,27 @@ struct ClosedChildTests {
             await simulation.advance(by: .seconds(15))
         }
         #expect(effects.lines == ["refund"])
+    }
+
+    @Test("a retry revives no child once the parent has failed again, and the next retry does")
+    func withdrawnRetry() async throws {
+        let isDown = Lock(true)
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            let child = try await context.child(Samples.tidy, id: "c", input: 20, whenParentEnds: .cancel)
+            try await context.sleep(for: .seconds(1))
+            try await context.step("ship") { _ in if isDown.withLock({ $0 }) { throw Samples.Refusal() } }
+            return try await child.result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [parent, Samples.tidy]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(parent, id: "p", input: 0)
+            await simulation.advance(by: .seconds(3))
+            for fails in [true, false] {
+                isDown.withLock { $0 = fails }
+                try await node.control("p", .retry)
+                await simulation.advance(by: .seconds(60))
+                #expect(try await node.describe("c").info.execution == (fails ? 1 : 2))
+            }
+        }
     }
 }

@@ -56,6 +56,12 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let key = RunKey(context.namespace, workflowID)
         guard let run = state.runs[key] else { throw state.absence(of: key) }
+        // The parent has ended before it heard of this result.
+        if context.featureLevel >= FeatureLevel.release4, run.status == .completed, !mayBeRetried,
+            run.relations?.parent?.runID == parent
+        {
+            state.update(key) { $0.relations?.isClosedByParent = true }
+        }
         guard run.relations?.parent?.runID == parent, !run.status.isFinished else {
             return OperationResult(wasDone: true)
         }

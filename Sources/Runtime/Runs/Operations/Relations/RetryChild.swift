@@ -9,12 +9,14 @@ extension RelationOperation {
         package var parent: RunRelations.Parent
         /// A new ID, for the record of a cancelled execution.
         package var formerID: RunID
+        /// The parent has ended again, so the child only learns the number. From `FeatureLevel.release4` on.
+        var isWithdrawn = false
     }
 
     package static func retryChild(
-        workflowID: String, parent: RunRelations.Parent, formerID: RunID
+        workflowID: String, parent: RunRelations.Parent, formerID: RunID, isWithdrawn: Bool = false
     ) -> RelationOperation {
-        .retryChild(RetryChild(workflowID: workflowID, parent: parent, formerID: formerID))
+        .retryChild(RetryChild(workflowID: workflowID, parent: parent, formerID: formerID, isWithdrawn: isWithdrawn))
     }
 }
 
@@ -25,12 +27,14 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
     func write(to writer: inout ProtobufWriter) {
         writer.write(RunAddress(workflowID: workflowID, runID: formerID))
         writer.message(10) { parent.write(to: &$0) }
+        writer.bool(15, isWithdrawn)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         let fields = try RelationFields(of: Self.number, from: &reader)
         guard let parent = fields.parent else { throw WireError(.invalidValue, "a child's retry without its parent") }
         self.init(workflowID: fields.address.workflowID, parent: parent, formerID: fields.address.runID)
+        isWithdrawn = fields.isWithdrawn
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -40,6 +44,16 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
             throw Refused(.noSuchRun, "workflow '\(workflowID)' is not a child of '\(parent.workflowID)'")
         }
         guard known.retry ?? 0 < parent.retry ?? 0 else { return OperationResult(wasDone: true) }
+        func reportEnd() {
+            let report = OutboxMessage(workflowID: parent.workflowID, content: .reportEnd, createdAt: context.time)
+            state.transition(key) { $0.withRelations { $0.add(report, in: run.epoch) } }
+            state.noteOutbox(key)
+        }
+        if isWithdrawn {
+            state.update(key) { $0.relations?.parent = parent }
+            if run.status.isFinished { reportEnd() }
+            return OperationResult()
+        }
         let wasClosed = run.relations?.isClosedByParent == true
         // A cancelled child that has undone nothing continues as after a timeout. Starting over would repeat its steps.
         let continues = wasClosed && run.relations?.isKeptForParent == true && run.isCancelledWithoutCleanup
@@ -68,10 +82,16 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
             // It has undone its work, so it starts over.
             state.beginNextExecution(of: key, type: run.type, input: run.input, formerID: formerID, context)
         case .completed, .failed, .terminated, .cancelled:
-            let report = OutboxMessage(workflowID: parent.workflowID, content: .reportEnd, createdAt: context.time)
-            state.transition(key) { $0.withRelations { $0.add(report, in: run.epoch) } }
-            state.noteOutbox(key)
+            reportEnd()
         }
         return OperationResult()
+    }
+}
+
+extension Run {
+    /// Whether the message would reopen a child that this run's end is about to close.
+    package func hasWithdrawn(_ message: OutboxMessage) -> Bool {
+        guard status.isFinished, message.content == .retryChild, let step = message.former?.step else { return false }
+        return relations?.children[step]?.policy != .abandon
     }
 }
