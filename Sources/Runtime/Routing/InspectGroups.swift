@@ -28,6 +28,9 @@ package struct InspectGroups: NodeLevelRequest {
                 if case let runs = machine.state.unfinishedCleanups, !runs.isEmpty {
                     holdings.unfinishedCleanups = runs
                 }
+                if case let steps = machine.state.stuckCancellations(at: now), !steps.isEmpty {
+                    holdings.stuckCancellations = steps
+                }
                 return holdings
             }
             inspections.append(

@@ -41,6 +41,8 @@ package struct WorkflowState: Sendable {
     package private(set) var senders = OrderedMap<UInt64, RunKey>()
     /// The runs with `Run.hasUnfinishedCleanup`. They stay resident.
     private(set) var uncleaned = OrderedMap<UInt64, RunKey>()
+    /// The cancelled runs that are executing.
+    private(set) var cancelling = OrderedMap<UInt64, RunKey>()
     /// The number of runs by stored status. Users see `visibleCounts`.
     package private(set) var counts: [WorkflowStatus: Int] = [:]
     package private(set) var typeCounts: [WorkflowType: [WorkflowStatus: Int]] = [:]
@@ -202,7 +204,7 @@ extension WorkflowState {
         if run.gate != nil || run.queueRecord != nil { queues.insert(run, key) }
         switch run.status {
         case .running, .parked: assignments.insert(run, key)
-        case .paused: if run.traps != nil { setAside.insert(run.sequence) }
+        case .paused: if run.isPausedForTraps { setAside.insert(run.sequence) }
         case .completed, .failed, .terminated, .cancelled, .continued:
             if let position = FinishPosition(run) { finished.insert(isFailure: run.isRetainedAsFailure, at: position) }
         }
@@ -213,6 +215,7 @@ extension WorkflowState {
     private mutating func countResident(_ run: Run, _ key: RunKey) {
         if run.gate != nil { index.changeFlags(of: run, to: true) }
         if run.hasUnfinishedCleanup { uncleaned.insert(key, for: run.sequence) }
+        if run.cancellation != nil, !run.isIdle { cancelling.insert(key, for: run.sequence) }
         idle.insert(run)
         guard let position = FinishPosition(run), case let bytes = run.archivableBytes, bytes > 0 else { return }
         archivable.insert((key, bytes), for: position)
@@ -233,6 +236,7 @@ extension WorkflowState {
     private mutating func discountResident(_ run: Run) {
         if run.gate != nil { index.changeFlags(of: run, to: false) }
         if run.status == .terminated { uncleaned.remove(run.sequence) }
+        if cancelling.count > 0 { cancelling.remove(run.sequence) }
         idle.remove(run)
         if archivableBytes > 0, let position = FinishPosition(run) { forgetArchivable(position) }
     }

@@ -134,4 +134,12 @@ struct AssignmentTests {
         }
         #expect(dormant == [[true, false, true], [false, false, true], [false, false, true]])
     }
+
+    @Test("an operator's pause of a suspect is not reported as a crash")
+    func pausedSuspect() throws {
+        var bench = try group(count: 1)
+        try bench.run(.trap(TrapReport(run: Bench.address("0"), epoch: 1, node: NodeID(1), part: "s")))
+        try bench.run(.controlRun(workflowID: "0", .pause, reason: ""))
+        #expect(bench.state.runs[Self.key]?.traps != nil && bench.state.trapped(limit: 10).isEmpty)
+    }
 }

@@ -35,6 +35,7 @@ extension FleetFacts {
         case .runsPaused: heldRuns(code, \.paused, "paused")
         case .runsFailed: failedRuns
         case .cleanupUnfinished: unfinishedCleanups
+        case .cancellationStuck: view.state.isHeld ? [] : stuckCancellations
         case .runsRetrying: view.state.isHeld ? [] : retryingRuns
         case .idWindowShortened: shortenedIDWindow
         case .nodeWarning: nodeWarnings
@@ -239,11 +240,21 @@ extension FleetFacts {
         return [FleetProblem(.idWindowShortened, .warning, subject: "fleet", message)]
     }
 
-    private var unfinishedCleanups: [FleetProblem] {
-        let examples = holdings.reduce(into: [String: String]()) {
-            $0.merge($1.unfinishedCleanups ?? [:]) { first, _ in first }
+    /// One example for each workflow type, from all clusters.
+    private func examples(_ part: (GroupHoldings) -> [String: String]?) -> [(key: String, value: String)] {
+        holdings.reduce(into: [String: String]()) { $0.merge(part($1) ?? [:]) { first, _ in first } }.sorted {
+            $0.key < $1.key
         }
-        return examples.sorted { $0.key < $1.key }.map {
+    }
+
+    private var stuckCancellations: [FleetProblem] {
+        examples(\.stuckCancellations).map {
+            FleetProblem(.cancellationStuck, .warning, subject: $0.key, "a cancellation still waits for \($0.value)")
+        }
+    }
+
+    private var unfinishedCleanups: [FleetProblem] {
+        examples(\.unfinishedCleanups).map {
             FleetProblem(
                 .cleanupUnfinished, .warning, subject: $0.key,
                 "runs of '\($0.key)' were terminated during their cleanup, such as '\($0.value)'")
@@ -266,7 +277,7 @@ extension FleetFacts {
             let latest = failures.min { $0.secondsAgo < $1.secondsAgo }?.latest ?? ""
             return FleetProblem(
                 .runsFailed, .warning, subject: type,
-                "\(counted(count, "run")) of '\(type)' failed in the last \(RecentFailures.minutes) minutes, "
+                "\(counted(count, "failure")) of '\(type)' in the last \(RecentFailures.minutes) minutes, "
                     + "most recently '\(latest)'")
         }
     }

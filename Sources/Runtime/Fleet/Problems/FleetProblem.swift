@@ -31,6 +31,7 @@ package struct FleetProblem: Hashable, Sendable {
         case runsFailed = "runs_failed"
         case runsRetrying = "runs_retrying"
         case cleanupUnfinished = "cleanup_unfinished"
+        case cancellationStuck = "cancellation_stuck"
         case idWindowShortened = "id_window_shortened"
         case nodeWarning = "node_warning"
     }
@@ -99,6 +100,8 @@ extension FleetProblem.Code {
             )
         case .cleanupUnfinished:
             ("cleanup-is-unfinished", "Fix the cause, then run 'flotilla workflow resume --all --status terminated'.")
+        case .cancellationStuck:
+            ("a-cancellation-is-stuck", "Fix what the step waits for, or terminate the run and clean up by hand.")
         case .runsRetrying: ("runs-keep-retrying", "Fix the cause. The runs then continue by themselves.")
         case .idWindowShortened: ("the-id-window-is-shortened", "Raise --max-remembered-ids on all nodes.")
         case .nodeWarning: ("a-node-reports-a-warning", "The node's log may have details.")

@@ -53,6 +53,7 @@ package struct GroupHoldings: Codable, Hashable, Sendable {
     package var queues: [QueueHealth]?
     package var failingSchedules: [String: String]?
     package var unfinishedCleanups: [String: String]?
+    package var stuckCancellations: [String: String]?
 
     package init(
         active: Int, left: String? = nil, owned: [UInt64: Int], held: [Held]? = nil, executors: [NodeID]? = nil

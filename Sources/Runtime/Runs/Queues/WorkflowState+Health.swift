@@ -37,6 +37,22 @@ extension WorkflowState {
         return found
     }
 
+    /// A step of a cancelled run that has been silent for a minute, by workflow type.
+    package func stuckCancellations(at now: Int64) -> [String: String] {
+        let limit = now &- 60_000_000_000
+        var found: [String: String] = [:]
+        for (_, key) in cancelling.elements(after: 0, limit: 100) {
+            guard let run = runs.resident(key)?.value, found[run.type.name] == nil,
+                let request = run.cancellation, max(request.requestedAt, run.interruptedAt) < limit
+            else { continue }
+            var latest = run.progress.filter { $0.value.begunAt != 0 }.mapValues(\.recordedAt)
+            run.attempts.visit { step, failed in latest[step] = max(latest[step] ?? .min, failed.nextAt ?? .max) }
+            let silent = latest.filter { $0.value < limit && run.steps[$0.key] == nil && !run.isArchived($0.key) }
+            if let step = silent.keys.min() { found[run.type.name] = "step \(step) of '\(key.workflowID.text)'" }
+        }
+        return found
+    }
+
     /// The problems of up to 100 schedules, by name.
     package var failingSchedules: [String: String] {
         var problems: [String: String] = [:]

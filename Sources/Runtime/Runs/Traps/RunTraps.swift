@@ -43,13 +43,14 @@ package struct RunTraps: Hashable, Sendable {
     package static let suspiciousDeaths = 2
     /// The limit while heartbeat values change. A crash loop can change them too, as with a timestamp.
     fileprivate static let deathsWithProgress = 10
+    fileprivate static let remedy = "resume it once its code is mended, or fork or terminate it"
 
     package var hasEndedByWork: Bool { deaths.areNoChance }
     package var hasEndedByQuery: Bool { traps.contains { $0.epoch == 0 } || queries.areNoChance }
 
     /// For people: what happened, and what can be done. It enters the replicated state: see `StoredWording`.
     package var reason: String {
-        let remedy = "resume it once its code is mended, or fork or terminate it"
+        let remedy = Self.remedy
         for (deaths, place) in [(deaths, "was at work"), (queries, "was asked something")] where deaths.areNoChance {
             guard deaths.last?.node != DeathReport.worker else {
                 return "\(deaths.count) workers were lost while it \(place): \(remedy)"
@@ -264,4 +265,9 @@ extension WorkflowState {
             return (key.workflowID.text, run.interventionReason ?? "")
         }
     }
+}
+
+extension Run {
+    /// A mere suspect has traps too, and an operator may have paused it.
+    var isPausedForTraps: Bool { traps != nil && intervention?.reason.hasSuffix(RunTraps.remedy) == true }
 }

@@ -72,4 +72,27 @@ struct StuckWorkTests {
             }
         }
     }
+
+    @Test("a cancelled run whose step or undo step hangs is a problem", arguments: [false, true])
+    func hungCancellation(isUndo: Bool) async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            try await context.compensating { scope in
+                scope.undo("refund") { try await $0.clock.sleep(for: .seconds(900)) }
+                try await context.step("ship") { try await $0.clock.sleep(for: .seconds(isUndo ? 0 : 900)) }
+                return try await context.receive(QueueSamples.go)
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "r", input: 0)
+            await simulation.advance(by: .seconds(3))
+            try await node.control("r", .cancel)
+            for expected in [[], ["cancellation_stuck"]] {
+                await simulation.advance(by: .seconds(35))
+                #expect(try await codes(node) == expected)
+            }
+            try await node.control("r", .terminate)
+            #expect(try await codes(node) == [])
+        }
+    }
 }

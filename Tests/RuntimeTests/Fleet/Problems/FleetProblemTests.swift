@@ -65,7 +65,7 @@ struct FleetProblemTests {
         #expect(
             lines(try facts(first, second)) == [
                 "warning: node 3 is not ready",
-                "warning: 3 runs of 'order' failed in the last 10 minutes, most recently 'new'",
+                "warning: 3 failures of 'order' in the last 10 minutes, most recently 'new'",
                 "warning: nodes 1, 3: in memory",
             ])
     }
