@@ -55,6 +55,8 @@ public struct BulkOperation: Hashable, Codable, Sendable {
         (status, finishedAt) = (info.status, info.finishedAt)
         startedAt = info.attributes["bulk.began"].flatMap { Int64($0) } ?? info.startedAt
         (total, done, skipped, failed) = (count("total"), count("done"), count("skipped"), count("failed"))
+        // A run can be listed twice, or begin to match later.
+        skipped = min(skipped, max(0, total &- done &- failed))
     }
 
     init(_ run: WorkflowDescription) {

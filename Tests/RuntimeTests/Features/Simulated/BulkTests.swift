@@ -302,7 +302,8 @@ struct BulkTests {
             let id = try await node.bulk.start(request).id
             await simulation.advance(by: .seconds(1))
             try await node.control("r5", .pause)
-            #expect(try await node.bulk.wait(for: id).done == 5)
+            let operation = try await node.bulk.wait(for: id)
+            #expect((operation.total, operation.done, operation.skipped) == (5, 5, 0))
         }
     }
 
