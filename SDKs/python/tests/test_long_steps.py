@@ -82,7 +82,7 @@ async def test_a_hold_names_the_run_of_a_thread_that_has_timed_out_until_it_ends
 
     async with node_with(paying) as node:
         run = await node.start(paying)
-        with pytest.raises(flotilla.WorkflowFailed):
+        with pytest.raises(flotilla.RunFailed):
             await run.result()
         status = await node.request("POST", "/v1/fleet/hold", {})
         release.set()

@@ -16,6 +16,7 @@ enum FleetCommands {
         var status = try APIClient.parse(try client.send("POST", "/v1/fleet/hold").body)
         // A busy node may miss an answer.
         var misses = 0
+        let start = ContinuousClock.now
         while !options.has("no-wait"),
             let busy = nodes(status["busyNodes"]) ?? (misses < 5 ? nodes(status["unreachableNodes"]) : nil)
         {
@@ -23,7 +24,8 @@ enum FleetCommands {
             let ids = status["interruptedRuns"]?.elements.compactMap(\.text).prefix(3).joined(separator: ", ")
             progress.update(
                 "Waiting for running steps and services on node \(busy)"
-                    + (ids.map { "; cut off so far: \($0.printable); restart the node if one hangs" } ?? ""))
+                    + (ids.map { "; cut off so far: \($0.printable)" } ?? "")
+                    + (start.duration(to: .now) > .seconds(30) ? "; if a step hangs, restart that node" : ""))
             try await Task.sleep(for: .milliseconds(200))
             status = try client.get("/v1/fleet/hold")
         }

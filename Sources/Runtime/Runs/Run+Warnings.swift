@@ -5,13 +5,13 @@ extension Run {
     static let warningsMax = 20
 
     private var relationWarnings: [String] {
-        if status == .completed, relations?.isClosedByParent == true {
-            return ["it has completed, but its parent ended without that result, and has not compensated for it"]
-        }
-        if status == .completed, cancellation != nil, let parent = relations?.parent,
-            !InternalID.isInternal(parent.workflowID)
-        {
-            return ["it has completed despite its cancellation; a cancelled parent may not have compensated for it"]
+        if status == .completed, let parent = relations?.parent, !InternalID.isInternal(parent.workflowID) {
+            if relations?.isClosedByParent == true {
+                return ["it has completed, but its parent ended without that result, and has not compensated for it"]
+            }
+            if cancellation != nil {
+                return ["it has completed despite its cancellation; a cancelled parent may not have compensated for it"]
+            }
         }
         guard !status.isFinished, let relations else { return [] }
         var warnings = relations.outbox.elements.compactMap { $0.value.retryWarning }

@@ -355,9 +355,18 @@ private struct BulkRunner {
             return .refused(BulkOperation.Failure(id: target.id, message: message))
         } catch is WorkflowError where target.isEarly == true {
             // A later pass decides, so a cluster that is down does not hold up the other runs.
-            _ = try await delay(target, router)
+            _ = try await router.perform(
+                CheckSelection(id: target.id, order: state.order, delay: state.childDelay), on: target.id)
             return .delayed
         }
+    }
+
+    /// The retry of a parent reaches its children through its outbox.
+    private func isReopened(_ target: Target, by parent: String, _ router: WorkflowRouter) async throws -> Bool {
+        let check = CheckSelection(id: target.id, order: state.order)
+        if try await !router.perform(check, on: target.id) { return true }
+        _ = try await router.awaitDeliveries(from: parent)
+        return try await !router.perform(check, on: target.id)
     }
 
     private func outcome(of target: Target, _ router: WorkflowRouter) async throws -> Outcome {
@@ -376,10 +385,7 @@ private struct BulkRunner {
         }
         do {
             if let parent = target.parent, !InternalID.isInternal(parent) {
-                // The retry of its parent may reopen it.
-                if target.checksAncestors == true, try await router.awaitDeliveries(from: parent),
-                    try await !router.perform(CheckSelection(id: target.id, order: state.order), on: target.id)
-                {
+                if target.checksAncestors == true, try await isReopened(target, by: parent, router) {
                     return .reply(.alreadyDone)
                 }
                 let message =

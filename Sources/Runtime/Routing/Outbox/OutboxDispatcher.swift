@@ -217,7 +217,7 @@ package final class OutboxDispatcher<World: OutboxAccess>: Sendable {
                 guard let closing = closing ?? nil else { return }
                 if case let message = delivery.message, message.content == .retryChild {
                     let isWithdrawn = try await world.leading(group) {
-                        $0.state.runs.resident(key)?.value.hasWithdrawn(message) == true
+                        $0.state.runs.resident(key)?.value.hasWithdrawn(message, number: number) == true
                     }
                     guard let isWithdrawn else { return }
                     delivery.isWithdrawn = isWithdrawn
@@ -328,7 +328,7 @@ extension OutboxDelivery {
             cancelsChildrenFrom = time
         }
         sparesSlot = message.followsParentsEnd && run.relations?.outbox.count ?? 0 > 1
-        isWithdrawn = run.hasWithdrawn(message)
+        isWithdrawn = run.hasWithdrawn(message, number: number)
         if message.content == .reportEnd { (parent, end) = (run.relations?.parent, WorkflowOutcome(run)) }
     }
 }

@@ -89,9 +89,11 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
 }
 
 extension Run {
-    /// Whether the message would reopen a child that this run's end is about to close.
-    package func hasWithdrawn(_ message: OutboxMessage) -> Bool {
-        guard status.isFinished, message.content == .retryChild, let step = message.former?.step else { return false }
-        return relations?.children[step]?.policy != .abandon
+    /// Whether the message would reopen a child that a later end of this run is about to close.
+    package func hasWithdrawn(_ message: OutboxMessage, number: UInt64) -> Bool {
+        guard message.content == .retryChild, let step = message.former?.step else { return false }
+        let child = relations?.children[step]
+        if child?.workflowID == message.workflowID, child?.retry ?? 0 > number { return true }
+        return status.isFinished && child?.policy != .abandon
     }
 }
