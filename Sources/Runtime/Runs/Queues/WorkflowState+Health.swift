@@ -1,3 +1,4 @@
+import FlotillaActors
 package import FlotillaRaft
 package import FlotillaValues
 
