@@ -84,6 +84,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case spared
         /// The function has read this checkpoint after its value was dropped.
         case recomputed
+        /// A write to this checkpoint or stream has taken a record from earlier in the run.
+        case unwritten
         /// This fork lacks what steps wrote to this series. The value counts the function's writes that those had replaced.
         case omitted
         /// This step has outlasted the grace period of the run's timeout.

@@ -97,6 +97,9 @@ extension ReplayMarker {
         case .skipped: "the function returned before the recorded call \(call.key), and dropped the rest of the history"
         case .ignoredMember:
             "the code ignores a recorded member of \(call.key.name); if it was renamed, its value is lost"
+        case .unwritten:
+            "a write to '\(call.key.name)' took the record of an earlier one; if a deploy has removed that one, the "
+                + "later value was not stored"
         case .recomputed:
             "the function read checkpoint '\(call.key.name)' after its value was dropped, and got the argument of the "
                 + "replayed write; that differs if it is not deterministic, or if a deploy has changed it"

@@ -31,6 +31,7 @@ extension RunExecution {
         _ = count(name, counter: .checkpoints)
         let slot = nextSlot(of: key)
         let record = RecordKey(.checkpoint, StepKey(name, slot.number))
+        warnIfLate(record)
         let isLastJob = executor.isLastJob
         state.withLock { state in
             let isAlone =
@@ -61,6 +62,14 @@ extension RunExecution {
         state.withLock {
             $0.checkpoints.didWrite(latest.isEmpty ? bytes : latest, as: record.key, wasDropped: wasDropped)
         }
+    }
+
+    /// A deploy that removes a write leaves its record to a later one. A loop over a set can look the same.
+    private func warnIfLate(_ write: RecordKey) {
+        guard let last = recorded.checkpoints[write.key.name], write.key.occurrence < last.count, followsRelease4,
+            state.withLock({ $0.hasPassedInOrder(last.recordedAt) }), inheritedPlace(of: write) == nil
+        else { return }
+        warn(ReplayMarker(.unwritten, RecordKey(.step, StepKey(write.key.name.text, 0))))
     }
 
     /// The position of a fork's write in the history of its source.

@@ -250,7 +250,7 @@ extension RunExecution {
         throw pause(
             "the run took the patch '\(marker.name.text.dropFirst(StepKey.patchPrefix.count))', and this code lacks it and "
                 + "calls step \(call.key) later than it was recorded", remedy: "deploy the code that has the patch",
-            accepting: "gives the call that record, so that it does not run")
+            accepting: "gives the call that record, so that it does not run, and drops the patch's undo steps")
     }
 
     /// Pauses the run if the function continues where an earlier execution began to compensate.
@@ -306,10 +306,21 @@ extension RunExecution {
     func checkContinuation() throws {
         try checkDroppedMessages(isContinuing: true)
         try checkNewBranchErrors()
-        guard let later = laterRecord else { return }
+        guard let later = laterRecord ?? stepBehindAcceptance else { return }
+        record(Self.earlyContinuation, beforeStop: true)
         throw pause(
             "this code continues as new before the recorded \(later.kind) \(later.key)",
             accepting: "drops the rest of the history, whose steps can then run again")
+    }
+
+    static let earlyContinuation = ReplayMarker(.stale, RecordKey(.step, StepKey("continuation", 0)))
+
+    /// A step that the next execution may repeat. An acceptance of another difference does not cover that.
+    private var stepBehindAcceptance: RecordKey? {
+        guard recorded.isBaselineOfOperator,
+            recorded.steps[Self.earlyContinuation.key]?.recordedAt ?? .max > recorded.replayBaseline
+        else { return nil }
+        return state.withLock { $0.unclaimed.firstExemptEffect(after: $0.scheduler.position.ofWaits) }
     }
 
     private static let undecodableInputType = WorkflowFailure(WorkflowError(.undecodableInput, "")).type

@@ -189,10 +189,13 @@ extension RunExecution {
                         : "had other arguments than this code's call, and came earlier in the run"),
                 accepting: "drops that record and makes the call")
         case .differs(let record):
+            let patch = state.withLock { $0.unclaimed.passedPatch(at: $0.scheduler.position.ofRecords) }
+                .map { $0.name.text.dropFirst(StepKey.patchPrefix.count) }
             throw pause(
                 "\(isStrict ? "in strict mode, " : "")the recorded \(record.kind) \(record.key) had "
                     + "\(kind == .sleep ? "another duration" : "another function or other arguments") than this code's call",
-                remedy: "roll back, or guard the change with 'patched'",
+                remedy: patch.map { "that record may belong to the patch '\($0)', so restore the previous code" }
+                    ?? "roll back, or guard the change with 'patched'",
                 accepting: "gives the call that record, unless a later call matches it: this one then counts as added")
         case .misused(let record):
             throw pause(

@@ -234,6 +234,7 @@ extension RunExecution {
             }
             let action = isContinuing ? "continues as new" : "returns"
             record(marker, beforeStop: true)
+            if isContinuing { record(Self.earlyContinuation, beforeStop: true) }
             throw pause(
                 "this code \(action) before the recorded receipt of the last \(box.takenCount - delivered) of the run's "
                     + "\(mailbox.kind)s to '\(mailbox.name)'",

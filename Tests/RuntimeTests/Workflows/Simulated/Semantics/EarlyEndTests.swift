@@ -129,4 +129,27 @@ import Testing
             #expect(try await simulation.status() == .completed)
         }
     }
+
+    @Test("accepting an added step does not cover an early continuation behind it")
+    func continuationBehindAcceptance() async throws {
+        @Sendable func code(isNew: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if isNew, context.executionNumber == 1 {
+                    try await world.step("audit", context)
+                    try await context.continueAsNew(NoInput())
+                }
+                try await world.step("bill", context)
+                _ = try await context.receive(Semantics.proceed)
+            }
+            return [workflow.strict()]
+        }
+        try await play(code(isNew: false)) { simulation in
+            try await deploy(code(isNew: true), simulation)
+            try await accept(simulation)
+            try #require(try await pauseReason(simulation).contains("continues as new before the recorded step bill"))
+            #expect(world.effects == ["bill", "audit"])
+            try await accept(simulation)
+        }
+        #expect(world.effects == ["bill", "audit", "bill"])
+    }
 }

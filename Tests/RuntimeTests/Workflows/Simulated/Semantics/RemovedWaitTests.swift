@@ -295,4 +295,22 @@ import Testing
             #expect(try await pauseReason(simulation) == "completed")
         }
     }
+
+    @Test("a write that takes the record of a removed one gives a warning", arguments: [false, true])
+    func removedWrite(isRemoved: Bool) async throws {
+        @Sendable func code(_ values: [String]) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                for value in values { try await context.emit(value) }
+                _ = try await context.receive(Semantics.proceed)
+                try await context.emit("done")
+            }
+            return [workflow]
+        }
+        try await play(code(["a", "b"])) { simulation in
+            try await deploy(code(isRemoved ? ["a"] : ["a", "b"]), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+            #expect(try await warnings(simulation).contains("was not stored") == isRemoved)
+        }
+    }
 }
