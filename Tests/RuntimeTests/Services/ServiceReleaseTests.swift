@@ -213,6 +213,18 @@ struct ServiceReleaseTests {
         #expect(world.state.services.releases["a"]?.note == "it loses mails")
     }
 
+    @Test("the rollback of a finished rollout watches each instance before it replaces the next")
+    func watchedRollback() throws {
+        var world = try World(nodes: 3)
+        for version in [UInt32(1), 2] {
+            try world.want(spec(version))
+            _ = try follow(&world, least: 0, most: 4)
+        }
+        try world.apply([.changeServices(.steer(service: "a", .undo, reason: ""))])
+        let restored = try follow(&world, least: 3, most: 4)
+        #expect(restored.firstIndex(of: 2).map { $0 >= 10 } == true, "\(restored)")
+    }
+
     @Test("the rollback of a canary rollout starts no further instance of the rejected version")
     func canaryRollback() throws {
         var world = try World(nodes: 3)

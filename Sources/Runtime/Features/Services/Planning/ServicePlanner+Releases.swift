@@ -164,6 +164,6 @@ extension ServiceRelease {
         cause == .restart ? "the service is restarted" : "version \(described.version) takes its place"
     }
 
-    /// For how long a new instance is watched; what ran before is known to be good.
-    fileprivate var watch: Duration { isNew ? wanted.release.watch : .zero }
+    /// For how long a new instance is watched. After a finished rollout, the former version may not work any more.
+    fileprivate var watch: Duration { isNew || cause == .rollback ? wanted.release.watch : .zero }
 }
