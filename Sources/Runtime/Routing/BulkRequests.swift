@@ -171,7 +171,7 @@ struct CheckCleanup: RunRequest {
 }
 
 extension WorkflowRouter {
-    /// Returns the cancelled ancestor whose cleanup has started a run.
+    /// Returns the ancestor whose cleanup has started a run.
     package func cleaningAncestor(of id: String) async throws -> String? {
         var request = CheckCleanup(id: id)
         do {

@@ -78,7 +78,7 @@ package struct ReplayMarker: Hashable, Sendable {
         case doubtful
         /// Code without this taken patch has started a step, which may be the patch's old side.
         case unpatched
-        /// A run with a timeout has started or awaited this child in a shield.
+        /// The run has started or awaited this child in a shield.
         case shielded
         /// The end of its parent has not terminated the run, because it was cancelled.
         case spared

@@ -114,14 +114,14 @@ extension Run {
         return failureTimes(of: causes).max() ?? .max < retriedAt
     }
 
-    /// The children that are shielded, or were started after the function got its cancellation.
+    /// Whether a child is shielded, or was started after the function got its cancellation.
+    private func isCleanup(child: StepKey, startedAt: Int64) -> Bool {
+        isMarked(.shielded, child) || startedAt > steps[.endRequest]?.recordedAt ?? .max
+    }
+
     fileprivate var childrenOfCleanup: Set<StepKey> {
-        let deliveredAt = steps[.endRequest]?.recordedAt ?? .max
         var keys: Set<StepKey> = []
-        relations?.children.visit { key, child in
-            let isShielded = steps[ReplayMarker(.shielded, RecordKey(.step, key)).key] != nil
-            if isShielded || child.startedAt > deliveredAt { keys.insert(key) }
-        }
+        relations?.children.visit { if isCleanup(child: $0, startedAt: $1.startedAt) { keys.insert($0) } }
         return keys
     }
 
@@ -130,12 +130,10 @@ extension Run {
         status.isFinished && isRetainedAsFailure && (hasUnfinishedCleanup || retryPlan?.isCompensated != true)
     }
 
-    /// Whether the run is cancelled, and cleans up with this child.
+    /// Whether the run is open, and cleans up with this child.
     package func cleansUp(with link: RunRelations.Parent) -> Bool {
-        guard !status.isFinished, link.runID == runID, let deliveredAt = steps[.endRequest]?.recordedAt else {
-            return false
-        }
-        return relations?.children[link.child]?.startedAt ?? .min > deliveredAt
+        guard !status.isFinished, link.runID == runID, let child = relations?.children[link.child] else { return false }
+        return isCleanup(child: link.child, startedAt: child.startedAt)
     }
 
     var planForRetry: RetryPlan? {

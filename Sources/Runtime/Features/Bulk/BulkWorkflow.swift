@@ -344,14 +344,14 @@ private struct BulkRunner {
         return true
     }
 
-    /// - Returns: nil unless the run is, or may be, the cleanup of a cancelled ancestor.
+    /// - Returns: nil unless the run is, or may be, the cleanup of an ancestor.
     private func spareCleanup(_ target: Target, _ router: WorkflowRouter) async throws -> Outcome? {
         guard state.order.action == .cancel, target.follows != nil else { return nil }
         do {
             guard let ancestor = try await router.cleaningAncestor(of: target.id) else { return nil }
             // The pass over all runs counts it.
             if target.isEarly == true { return .delayed }
-            let message = "it is the cleanup of the cancelled '\(ancestor)'; to cancel it all the same, give its ID"
+            let message = "'\(ancestor)' shields it, or cleans up with it; to cancel it all the same, give its ID"
             return .refused(BulkOperation.Failure(id: target.id, message: message))
         } catch is WorkflowError where target.isEarly == true {
             // A later pass decides, so a cluster that is down does not hold up the other runs.

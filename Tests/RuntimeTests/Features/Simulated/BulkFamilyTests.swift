@@ -69,6 +69,25 @@ struct BulkFamilyTests {
         }
     }
 
+    @Test("a cancellation spares a shielded child of a run that is failing")
+    func shieldedCleanup() async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            _ = try await context.shielded {
+                try await context.child(QueueSamples.held, id: "refund", input: 0).result()
+            }
+            throw QueueSamples.Refusal()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order, QueueSamples.held]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "p", input: 0)
+            await simulation.advance(by: .seconds(2))
+            let request = BulkRequest(.cancel, WorkflowFilter())
+            #expect(try await node.bulk.wait(for: node.bulk.start(request).id).failures.map(\.id) == ["refund"])
+            await simulation.advance(by: .seconds(2))
+            #expect(try await node.describe("refund").info.status == .running)
+        }
+    }
+
     @Test("a child whose parent has taken a fallback is retried only if the filter names its type")
     func fallback() async throws {
         let payment = Workflow<Int, Int>("payment", version: 1) { _, _ in throw QueueSamples.Refusal() }

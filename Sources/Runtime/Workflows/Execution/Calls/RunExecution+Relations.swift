@@ -81,9 +81,9 @@ extension RunExecution {
         return (step, id, runID)
     }
 
-    /// Lets the child continue with this run's cleanup, if the end of the grace period cuts that off.
+    /// Marks the child as cleanup. A bulk cancellation spares it, and it continues with cleanup that a timeout has cut off.
     private func markIfShielded(child: StepKey) {
-        guard BranchScope.current.isShielded, followsRelease4, recorded.hasTimeout else { return }
+        guard BranchScope.current.isShielded, followsRelease4 else { return }
         let marker = ReplayMarker(.shielded, RecordKey(.step, child))
         guard recorded.steps[marker.key] == nil, recorded.steps[ChildKey.end(of: child)] == nil else { return }
         if state.withLock({ $0.markers.insert(marker).inserted }) { record(marker) }
