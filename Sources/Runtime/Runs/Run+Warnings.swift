@@ -31,6 +31,20 @@ extension Run {
         return interrupted.map { "step \($0.key) was cancelled while it ran; it may have had its effect" }
     }
 
+    /// The steps whose current attempts have a recorded start and no outcome.
+    var begunSteps: [StepKey] {
+        progress.keys.filter { openProgress(of: $0) != nil && steps[$0] == nil && !isArchived($0) }.sorted()
+    }
+
+    private var unfinishedStepWarnings: [String] {
+        let isStopped =
+            status == .paused && pausedOwner == nil && interventionReason?.hasPrefix(Self.differencePrefix) != true
+        guard isStopped || status == .terminated else { return [] }
+        return begunSteps.filter { $0.name.utf8.first != UInt8(ascii: "$") }.map {
+            "step \($0) has no result, but may have had its effect"
+        }
+    }
+
     /// The facts that an operator should know, and that the run's status does not show.
     var warnings: [String] {
         var markers: [(time: Int64, marker: ReplayMarker)] = []
@@ -49,7 +63,7 @@ extension Run {
         let suspicion =
             lost < RunTraps.suspiciousDeaths
             ? [] : ["the run has lost \(lost) workers without progress; each worker tries one such suspect at a time"]
-        let general = suspicion + relationWarnings + interruptionWarnings
+        let general = suspicion + relationWarnings + interruptionWarnings + unfinishedStepWarnings
         let all =
             general
             + unreceivedMessages.map { box, count in

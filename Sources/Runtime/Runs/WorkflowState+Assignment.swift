@@ -68,7 +68,9 @@ extension WorkflowState {
         let isIdle =
             timeoutClock.isHeld
             && startOrder[sequence].flatMap { key in runs.read(key) { mayBeExecuting($0, key) } } == false
-        if isIdle { assign(sequence) } else { reassign(sequence, at: time) }
+        guard !isIdle else { return assign(sequence) }
+        noteLostExecution(of: sequence, at: time)
+        reassign(sequence, at: time)
     }
 
     /// Has a live node record the steps that a paused run's worker is finishing.

@@ -99,7 +99,7 @@ package struct WorkflowChanges: Sendable {
     package var late: [RunKey] = []
     /// The runs in `runs` that were ended from outside, so that no execution reports their unreceived messages.
     package var stopped: [RunKey] = []
-    /// Runs that were released with a step in doubt.
+    /// Runs that were released or lost with a step in doubt.
     package var cutOff: Set<RunKey> = []
     /// The runs in `runs` whose timeouts have expired.
     package var timedOut: [RunKey] = []

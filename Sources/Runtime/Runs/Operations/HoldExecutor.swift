@@ -59,6 +59,19 @@ extension WorkflowState {
         for node in executors.map(\.key) { executors[node]?.firstHeldTenure = nil }
     }
 
+    /// Has a hold name a run whose node or worker was lost, unless the run was only waiting.
+    mutating func noteLostExecution(of sequence: UInt64, at time: Int64) {
+        guard timeoutClock.isHeld, let key = startOrder[sequence],
+            runs.read(key, { !$0.isDormant && !$0.isQueued && $0.lease == nil }) == true, let run = runs[key]
+        else { return }
+        let waits = run.waits
+        if waits.isEmpty || !run.begunSteps.isEmpty
+            || waits.contains(where: { $0.reason == .retry && $0.until ?? 0 <= time })
+        {
+            changes.cutOff.insert(key)
+        }
+    }
+
     /// Whether a run's owner may have started steps that it has not recorded.
     func mayBeExecuting(_ run: Run, _ key: RunKey) -> Bool {
         guard run.status == .running else { return false }

@@ -91,6 +91,7 @@ extension WorkflowOperation.LendRun: ReplicatedOperation {
             return OperationResult()
         }
         if worker != nil { state.noteDispatch(of: RunKey(context.namespace, address.workflowID), context) }
+        if reassigns, worker == nil { state.noteLostExecution(of: sequence, at: context.time) }
         if reassigns { state.reassign(sequence, at: context.time) }
         return result
     }

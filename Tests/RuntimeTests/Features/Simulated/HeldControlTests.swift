@@ -112,6 +112,26 @@ struct HeldControlTests {
         }
     }
 
+    @Test("a hold names the run whose step a crash cuts off, and not a waiting one")
+    func crashDuringHold() async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { seconds, context in
+            try await context.step("charge") { try await $0.clock.sleep(for: .seconds(seconds)) }
+            return try await context.receive(Samples.go)
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            for (id, seconds) in [("waiting", 0), ("busy", 100)] {
+                try await simulation.node(1).start(order, id: id, input: seconds)
+            }
+            await simulation.advance(by: .seconds(3))
+            try await simulation.node(1).holdFleet()
+            await simulation.advance(by: .seconds(1))
+            simulation.crash(1)
+            simulation.restart(1)
+            await simulation.advance(by: .seconds(5))
+            #expect(try await simulation.node(1).holdStatus().interruptedRuns == ["busy"])
+        }
+    }
+
     @Test(
         "a run that is cancelled during a hold starts no step, unless the hold has cut that step off",
         arguments: ["restart", "crash", "pause"], [1, 3])

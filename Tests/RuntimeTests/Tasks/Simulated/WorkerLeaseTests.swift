@@ -523,6 +523,25 @@ struct WorkerLeaseTests {
         }
     }
 
+    @Test("a hold names the run of a worker that dies during it")
+    func killedDuringHold() async throws {
+        try await withStockFleet { simulation in
+            try await workers.run(["w"], [slow], in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                _ = try await simulation.submit(slow, id: "a", input: 600)
+                await simulation.advance(by: .seconds(3))
+                try await simulation.ask { try await $0.holdFleet() }
+                await simulation.advance(by: .seconds(1))
+                workers.kill("w")
+                await simulation.advance(by: .seconds(20))
+                #expect(try await simulation.ask { try await $0.holdStatus().interruptedRuns } == ["a"])
+                try await simulation.control("a", .terminate)
+                let warnings = try await simulation.ask { try await $0.describe("a").warnings }
+                #expect(warnings?.contains { $0.contains("may have had its effect") } == true)
+            }
+        }
+    }
+
     @Test("a rolling restart of the nodes keeps a queue's concurrency limit")
     func limitDuringRestarts() async throws {
         try await withStockFleet { simulation in
