@@ -37,10 +37,9 @@ extension Run {
     }
 
     private var unfinishedStepWarnings: [String] {
-        let isStopped =
-            status == .paused && pausedOwner == nil && interventionReason?.hasPrefix(Self.differencePrefix) != true
-        guard isStopped || status == .terminated else { return [] }
-        return begunSteps.filter { $0.name.utf8.first != UInt8(ascii: "$") }.map {
+        let isPaused = status == .paused && interventionReason?.hasPrefix(Self.differencePrefix) != true
+        guard isPaused || status == .terminated || status == .cancelled else { return [] }
+        return begunSteps.filter { $0.name.text.utf8.first != UInt8(ascii: "$") }.map {
             "step \($0) has no result, but may have had its effect"
         }
     }

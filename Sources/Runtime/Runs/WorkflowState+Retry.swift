@@ -130,9 +130,12 @@ extension Run {
         status.isFinished && isRetainedAsFailure && (hasUnfinishedCleanup || retryPlan?.isCompensated != true)
     }
 
-    /// Whether the run is open, and cleans up with this child.
+    /// Whether the run cleans up with this child. A shielded one may outlive it.
     package func cleansUp(with link: RunRelations.Parent) -> Bool {
-        guard !status.isFinished, link.runID == runID, let child = relations?.children[link.child] else { return false }
+        guard link.runID == runID else { return false }
+        guard !status.isFinished, let child = relations?.children[link.child] else {
+            return isMarked(.shielded, link.child)
+        }
         return isCleanup(child: link.child, startedAt: child.startedAt)
     }
 

@@ -65,7 +65,11 @@ extension WorkflowState {
             runs.read(key, { !$0.isDormant && !$0.isQueued && $0.lease == nil }) == true, let run = runs[key]
         else { return }
         let waits = run.waits
-        if waits.isEmpty || !run.begunSteps.isEmpty
+        // A step inside a timeout may be too young to have a recorded start.
+        let isInTimeout = run.timers.sorted().contains {
+            !$0.value.hasFired && Timer.isTimeout($0.value.fingerprint, name: $0.key.name)
+        }
+        if waits.isEmpty || isInTimeout || !run.begunSteps.isEmpty
             || waits.contains(where: { $0.reason == .retry && $0.until ?? 0 <= time })
         {
             changes.cutOff.insert(key)

@@ -523,16 +523,17 @@ struct WorkerLeaseTests {
         }
     }
 
-    @Test("a hold names the run of a worker that dies during it")
+    @Test("a hold names the run of a worker that is lost during it")
     func killedDuringHold() async throws {
         try await withStockFleet { simulation in
             try await workers.run(["w"], [slow], in: simulation) {
                 await simulation.advance(by: .seconds(2))
                 _ = try await simulation.submit(slow, id: "a", input: 600)
                 await simulation.advance(by: .seconds(3))
-                try await simulation.ask { try await $0.holdFleet() }
-                await simulation.advance(by: .seconds(1))
                 workers.kill("w")
+                // Its silence must be noticed within the grace period.
+                await simulation.advance(by: .seconds(5))
+                try await simulation.ask { try await $0.holdFleet() }
                 await simulation.advance(by: .seconds(20))
                 #expect(try await simulation.ask { try await $0.holdStatus().interruptedRuns } == ["a"])
                 try await simulation.control("a", .terminate)
