@@ -332,6 +332,19 @@ struct ServiceReleaseTests {
         #expect(try rolledBack([old, other], [spec(2, 1), other], [spec(2, 1)]).versions("a") == [1])
     }
 
+    @Test("a singleton whose node is lost runs again while its rollout to several instances is paused")
+    func pausedSingleton() throws {
+        var world = try World(nodes: 3)
+        try world.want(spec(1, 1))
+        try world.pass(steps: 3)
+        try world.want(spec(2, 3))
+        try world.apply([.changeServices(.steer(service: "a", .pause, reason: ""))])
+        let lost = try #require(world.ready("a").first)
+        try world.apply([.changeServices(.forget(instance: lost.number))])
+        try world.pass(steps: 5)
+        #expect(world.versions("a") == [1] && world.ready("a").first?.lease != nil)
+    }
+
     @Test("a canary starts no second copy of a version that was a singleton")
     func canaryOfSingleton() throws {
         var world = try World(nodes: 3)

@@ -154,6 +154,15 @@ extension ServicePlanner {
         var count = 0
         for instance in instances {
             guard let reason = misplacement(instance, release) else { continue }
+            // A version that was a singleton must not overlap its replacement.
+            if instance.revision != release.revision, release.specs[instance.revision]?.isSingle == true {
+                guard hasPlace(for: release.spec(running: instance.revision), without: instance, because: reason) else {
+                    break
+                }
+                stop(instance, reason)
+                count += 1
+                continue
+            }
             guard place(release, revision: instance.revision, replacing: instance, because: reason) else {
                 let service = instance.service
                 troubles[service] = "\(reason), and \(troubles[service] ?? "it has no other place")"

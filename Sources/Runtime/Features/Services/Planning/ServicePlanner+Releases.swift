@@ -80,12 +80,15 @@ extension ServicePlanner {
             return !isOffered(release) && place(release, revision: release.revision, lease: lease, replacing: replaced)
         }
         // A version that was a singleton must not run without its lease.
-        if revision != release.revision, lease == nil, release.specs[revision]?.isSingle == true { return false }
+        if revision != release.revision, lease == nil, release.specs[revision]?.isSingle == true {
+            guard draft.instances(of: release.wanted.name).allSatisfy({ $0.phase == .failed }) else { return false }
+            return place(release, revision: revision, lease: observation.failureTimeout, replacing: replaced)
+        }
         return place(release, revision: revision, lease: lease, replacing: replaced)
     }
 
-    /// Whether an instance counts: a new one of a release has been ready for as long as it is watched, where there is
-    /// something to go back to.
+    /// Whether an instance counts: a new one of a release has been ready for as long as it is watched, unless it is
+    /// of the service's first version.
     mutating func isProven(_ instance: ServiceInstance, _ release: ServiceRelease) -> Bool {
         if hasBeenWatched(instance, release) { return true }
         if instance.phase == .ready { look(at: start(of: instance) + release.watch.clampedNanoseconds) }
@@ -94,7 +97,8 @@ extension ServicePlanner {
 
     private func hasBeenWatched(_ instance: ServiceInstance, _ release: ServiceRelease) -> Bool {
         guard instance.phase == .ready else { return false }
-        return release.isDone || release.former == nil || instance.revision != release.revision
+        return release.isDone || release.former == nil && release.cause != .rollback
+            || instance.revision != release.revision
             || age(of: instance) >= release.watch.clampedNanoseconds
     }
 
@@ -164,6 +168,6 @@ extension ServiceRelease {
         cause == .restart ? "the service is restarted" : "version \(described.version) takes its place"
     }
 
-    /// For how long a new instance is watched. After a finished rollout, the former version may not work any more.
+    /// For how long a new instance is watched. The former version may not work any more either.
     fileprivate var watch: Duration { isNew || cause == .rollback ? wanted.release.watch : .zero }
 }
