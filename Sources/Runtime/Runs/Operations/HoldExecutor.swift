@@ -67,7 +67,7 @@ extension WorkflowState {
         let waits = run.waits
         // A step inside a timeout may be too young to have a recorded start.
         let isInTimeout = run.timers.sorted().contains {
-            !$0.value.hasFired && Timer.isTimeout($0.value.fingerprint, name: $0.key.name)
+            !$0.value.hasFired && Run.Timer.isTimeout($0.value.fingerprint, name: $0.key.name)
         }
         if waits.isEmpty || isInTimeout || !run.begunSteps.isEmpty
             || waits.contains(where: { $0.reason == .retry && $0.until ?? 0 <= time })
