@@ -345,6 +345,32 @@ struct ServiceReleaseTests {
         #expect(world.versions("a") == [1] && world.ready("a").first?.lease != nil)
     }
 
+    @Test(
+        "a rollout waits for the services that it comes after, and for their rollouts", arguments: [1, 2],
+        [ReleasePolicy.Strategy.rolling, .canary, .blueGreen])
+    func dependency(instances: Int, strategy: ReleasePolicy.Strategy) throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        func want(_ version: UInt32, after other: UInt32, count: Int = 2) throws {
+            var dependent = spec(version, instances, strategy)
+            if version > 1 { dependent.after = ["b"] }
+            try world.want(dependent, ServiceSpec(name: "b", version: other, instances: count))
+        }
+        for version in [UInt32(1), 2] {
+            try want(version, after: 1, count: 0)
+            try world.pass(steps: 20)
+        }
+        #expect(Set(world.versions("a")) == [1] && world.planner?.troubles["a"]?.hasSuffix("it waits for b") == true)
+        try want(2, after: 1)
+        try world.pass(steps: 60)
+        #expect(Set(world.versions("a")) == [2])
+        try want(3, after: 2)
+        for _ in 0..<100 {
+            try world.pass(time: 1_000_000_000)
+            #expect(!world.versions("a").contains(3) || world.versions("b") == [2, 2])
+        }
+        #expect(Set(world.versions("a")) == [3])
+    }
+
     @Test("a canary starts no second copy of a version that was a singleton")
     func canaryOfSingleton() throws {
         var world = try World(nodes: 3)

@@ -30,7 +30,8 @@ extension ServicePlanner {
             emit(.forget(instance: last.number))
         }
         if staying.count > spec.instances { endSurplus(of: &staying, release) }
-        if staying.count < spec.instances, fill(release, staying, failed) { return }
+        let isWaiting = awaitsDependencies(release, among: staying)
+        if staying.count < spec.instances, !isWaiting, fill(release, staying, failed) { return }
         let relieved = Set(reliefs.compactMap(\.relieved))
         guard !move(staying.filter { !relieved.contains($0.number) }, release) else { return }
         if staying.allSatisfy({ $0.revision == release.revision }) {
@@ -42,7 +43,7 @@ extension ServicePlanner {
             finish(release, staying)
             if spec.placement.reconciling == .aggressive, release.isDone { even(release, staying) }
         } else if !release.isPaused {
-            step(release, staying, reliefs)
+            if !isWaiting { step(release, staying, reliefs) }
         } else if let reason = staying.compactMap({ misplacement($0, release) }).first, !reliefs.isEmpty {
             troubles[spec.name] = "\(reason), and its rollout is paused"
         }

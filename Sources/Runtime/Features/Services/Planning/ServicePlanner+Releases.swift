@@ -61,6 +61,18 @@ extension ServicePlanner {
             ? former : release.revision
     }
 
+    /// Whether old instances stay for now, because a service in `after` is not ready or is on trial itself.
+    mutating func awaitsDependencies(_ release: ServiceRelease, among staying: [ServiceInstance]) -> Bool {
+        guard release.isNew, !release.isPaused, staying.contains(where: { $0.revision != release.revision }) else {
+            return false
+        }
+        if let wait = awaited(by: release.wanted) {
+            troubles[release.wanted.name] = "\(release.title) is pending, and \(wait)"
+            return true
+        }
+        return release.wanted.after.contains { draft.releases[$0]?.isWatched == true }
+    }
+
     /// False during a rollout of a version that no node has.
     func isOffered(_ release: ServiceRelease) -> Bool {
         !release.isWatched || draft.offers.values.contains { $0.canRun(release.wanted) }

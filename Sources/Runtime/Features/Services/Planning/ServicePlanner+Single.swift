@@ -28,6 +28,7 @@ extension ServicePlanner {
                 troubles[spec.name] = "\(reason), and \(wait)"
                 return
             }
+            if misplacement(kept, release) == nil, awaitsDependencies(release, among: [kept]) { return }
             let next = release.spec(running: revisionToPlace(release, among: []))
             if hasPlace(for: next, without: kept, because: reason) { stop(kept, reason) }
         } else if kept.phase == .starting {
