@@ -80,6 +80,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case unpatched
         /// The run has started or awaited this child in a shield.
         case shielded
+        /// The run has started a child in a queue, so a retry reopens its children in order.
+        case queued
         /// The end of its parent has not terminated the run, because it was cancelled.
         case spared
         /// The function has read this checkpoint after its value was dropped.
@@ -95,6 +97,8 @@ package struct ReplayMarker: Hashable, Sendable {
         /// The child with this ID had completed when the run ended as cancelled without its result.
         case uncollected
     }
+
+    package static let queuedChildren = ReplayMarker(.queued, RecordKey(.step, StepKey("children", 0)))
 
     package var kind: Kind
     /// A step or a timer. Its occurrence is 0 if the marker is about a name.

@@ -139,7 +139,8 @@ extension ReplayMarker {
             .awaited,
             .inexact,
             .stale, .sentEarlier,
-            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared:
+            .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared,
+            .queued:
             nil
         }
     }

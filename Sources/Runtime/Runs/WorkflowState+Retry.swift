@@ -221,14 +221,23 @@ extension Run {
         withRelations { $0.children.insert(entry, for: child.key) }
     }
 
+    package var hasQueuedChildren: Bool { steps[ReplayMarker.queuedChildren.key] != nil }
+
     /// Asks the open children to retry. An abandoned child is left alone unless the parent was waiting for it.
     fileprivate mutating func retryChildren(
         including awaited: Set<StepKey>, only selected: Set<StepKey>? = nil, _ context: ApplyContext
     ) {
-        guard relations != nil else { return }
+        guard var children = relations?.children.sorted() else { return }
+        if hasQueuedChildren {
+            // The entry of a failed child is new, but the record of its start is not.
+            let starts = children.map {
+                steps[$0.key]?.recordedAt ?? ($0.value.startedAt < context.time ? $0.value.startedAt : 0)
+            }
+            children = children.indices.sorted { (starts[$0], $0) < (starts[$1], $1) }.map { children[$0] }
+        }
         let epoch = epoch
         withRelations { relations in
-            for (key, child) in relations.children.sorted() where selected?.contains(key) != false {
+            for (key, child) in children where selected?.contains(key) != false {
                 guard child.policy != .abandon || awaited.contains(key), !(child.end.map(Self.isCompletion) ?? false)
                 else { continue }
                 // The number that the message gets is higher than that of any earlier retry.

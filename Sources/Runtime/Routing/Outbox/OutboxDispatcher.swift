@@ -64,7 +64,7 @@ package protocol OutboxAccess: GroupAccess {
 
 /// Delivers the messages between runs, of the groups that this node leads; see `RunRelations`.
 ///
-/// What one run tells another arrives in the order in which it was told; nothing else waits for it. What cannot be
+/// What one run tells another arrives in the order in which it was told; only `RetryOrder` makes others wait for it. What cannot be
 /// delivered now is tried again for as long as this node leads, and by the next leader then.
 ///
 /// The places are few, so groups take turns where they are all taken, and a pair whose delivery fails leaves its place
@@ -283,9 +283,10 @@ extension WorkflowState {
         for (sequence, key) in senders {
             guard let run = runs.resident(key)?.value, let relations = run.relations else { continue }
             var places: [ByteText: Int] = [:]
+            var order = RetryOrder()
             for (number, message) in relations.outbox.elements(after: 0, limit: OutboxChain.servedMax * 4) {
                 let id = OutboxChain.ID(group: group, from: key, to: ByteText(message.workflowID))
-                guard !known.contains(id) else { continue }
+                guard !order.delays(message, number: number, of: run), !known.contains(id) else { continue }
                 let place = places[id.to] ?? found.chains.count
                 if place == found.chains.count {
                     guard found.chains.count < OutboxChain.servedMax else {

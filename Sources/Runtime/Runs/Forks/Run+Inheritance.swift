@@ -11,6 +11,7 @@ extension Run {
             guard key.isReplayState else { return }
             switch ReplayMarker(key)?.kind {
             case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?, .idle?, .received?, .batch?, .shielded?,
+                .queued?,
                 .spared?, .recomputed?, .unwritten?, .cutOff?, .sentEarlier?, .uncollected?:
                 return
             case .added?, .bypassed?, .edited?, .shifted?, .drawn?, .ignoredMember?, .overtaken?, .overlapping?:

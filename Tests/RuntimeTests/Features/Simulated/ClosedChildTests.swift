@@ -113,4 +113,33 @@ struct ClosedChildTests {
             }
         }
     }
+
+    @Test("a parent's retry keeps the order of its queued children", arguments: [ParentClosePolicy.terminate, .cancel])
+    func retriedInOrder(policy: ParentClosePolicy) async throws {
+        let (effects, isDown) = (Notes(), Lock(true))
+        let child = Workflow<Int, Int>("inner", version: 1) { number, context in
+            try await context.sleep(for: .seconds(3))
+            try await context.step("charge") { _ in effects.add("\(number)") }
+            return 0
+        }
+        let parent = Workflow<Int, Int>("outer", version: 1) { _, context in
+            let options = StartOptions(queue: "q")
+            for number in 0..<8 {
+                _ = try await context.child(
+                    child, name: "c\(9 - number)", input: number, whenParentEnds: policy, options: options)
+            }
+            try await context.step("check") { _ in if isDown.withLock({ $0 }) { throw Samples.Refusal() } }
+            return try await context.child(child, input: 8, options: options).result()
+        }
+        try await withSimulation(seed: 1, workflows: [parent, child]) { simulation in
+            let node = try simulation.node(1)
+            try await node.setQueue("q", WorkflowQueueLimits(concurrency: 1))
+            try await node.start(parent, id: "p", input: 0)
+            await simulation.advance(by: .seconds(10))
+            isDown.withLock { $0 = false }
+            try await node.control("p", .retry)
+            await simulation.advance(by: .seconds(40))
+        }
+        #expect(effects.lines == (0...8).map { "\($0)" })
+    }
 }

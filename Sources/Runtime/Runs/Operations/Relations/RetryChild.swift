@@ -97,3 +97,26 @@ extension Run {
         return status.isFinished && child?.policy != .abandon
     }
 }
+
+/// Keeps the order of queued children through their parent's retry: one retry is delivered at a time, and new queued children follow.
+package struct RetryOrder {
+    private var hasOpenRetry = false
+    private var delayedIDs: Set<ByteText> = []
+
+    package init() {}
+
+    /// Call this for each message of an outbox, in order.
+    package mutating func delays(_ message: OutboxMessage, number: UInt64, of run: Run) -> Bool {
+        guard hasOpenRetry || message.content == .retryChild, !run.status.isFinished else { return false }
+        let isRetry =
+            message.content == .retryChild
+            && message.former.flatMap { run.relations?.children[$0.step]?.retry } == number
+        guard hasOpenRetry else {
+            hasOpenRetry = isRetry && run.hasQueuedChildren
+            return false
+        }
+        let id = ByteText(message.workflowID)
+        if isRetry || message.options?.queue != nil { delayedIDs.insert(id) }
+        return delayedIDs.contains(id)
+    }
+}

@@ -74,6 +74,9 @@ extension RunExecution {
         var message = OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0)
         message.options = options
         markIfShielded(child: step)
+        if options?.queue != nil, followsRelease4, recorded.type.name != scheduleTypeName {
+            recordOnce(.queuedChildren)
+        }
         let outcome = try await outcome(of: message, step, policy)
         guard let runID = outcome.runID else {
             throw WorkflowError(.undecodableResult, "the record of child '\(id)' has no run ID")
@@ -84,8 +87,13 @@ extension RunExecution {
     /// Marks the child as cleanup. A bulk cancellation spares it, and it continues with cleanup that a timeout has cut off.
     private func markIfShielded(child: StepKey) {
         guard BranchScope.current.isShielded, followsRelease4 else { return }
-        let marker = ReplayMarker(.shielded, RecordKey(.step, child))
-        guard recorded.steps[marker.key] == nil, recorded.steps[ChildKey.end(of: child)] == nil else { return }
+        if recorded.steps[ChildKey.end(of: child)] == nil {
+            recordOnce(ReplayMarker(.shielded, RecordKey(.step, child)))
+        }
+    }
+
+    private func recordOnce(_ marker: ReplayMarker) {
+        guard recorded.steps[marker.key] == nil else { return }
         if state.withLock({ $0.markers.insert(marker).inserted }) { record(marker) }
     }
 
