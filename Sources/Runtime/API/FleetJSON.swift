@@ -32,7 +32,7 @@ package enum FleetJSON {
         .object([
             "code": .string(problem.code.rawValue), "severity": .string(problem.severity.rawValue),
             "subject": .string(problem.subject), "message": .string(problem.message),
-            "remedy": .string((problem.cause ?? problem.code).remedy),
+            "remedy": .string(problem.remedy),
             "runbook": .string((problem.cause ?? problem.code).runbook),
         ])
     }

@@ -62,7 +62,10 @@ extension Run {
         let suspicion =
             lost < RunTraps.suspiciousDeaths
             ? [] : ["the run has lost \(lost) workers without progress; each worker tries one such suspect at a time"]
-        let general = suspicion + relationWarnings + interruptionWarnings + unfinishedStepWarnings
+        var general = suspicion + relationWarnings + interruptionWarnings + unfinishedStepWarnings
+        if status == .cancelled, isBaselineOfOperator {
+            general.append("a difference in its code was accepted, so recorded steps may not have been undone")
+        }
         let all =
             general
             + unreceivedMessages.map { box, count in

@@ -45,6 +45,14 @@ package struct FleetProblem: Hashable, Sendable {
     /// The code whose remedy applies instead of its own.
     package var cause: Code?
 
+    package var remedy: String {
+        switch (cause ?? code, subject) {
+        case (.runsPaused, "$job"): "These are jobs. Run 'flotilla job resume'."
+        case (.runsFailed, "$job"): "These are dead jobs. Fix their destination, then run 'flotilla job retry'."
+        case (let code, _): code.remedy
+        }
+    }
+
     package init(_ code: Code, _ severity: Severity, subject: String, _ message: String) {
         (self.code, self.severity, self.subject) = (code, severity, subject)
         // It can contain names that users chose.
