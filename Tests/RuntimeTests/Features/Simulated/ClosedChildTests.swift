@@ -126,7 +126,7 @@ struct ClosedChildTests {
             let options = StartOptions(queue: "q")
             for number in 0..<8 {
                 _ = try await context.child(
-                    child, name: "c\(9 - number)", input: number, whenParentEnds: policy, options: options)
+                    child, name: "c\(9 - number)", input: number, options: options, whenParentEnds: policy)
             }
             try await context.step("check") { _ in if isDown.withLock({ $0 }) { throw Samples.Refusal() } }
             return try await context.child(child, input: 8, options: options).result()

@@ -112,7 +112,8 @@ package struct RetryOrder {
             message.content == .retryChild
             && message.former.flatMap { run.relations?.children[$0.step]?.retry } == number
         guard hasOpenRetry else {
-            hasOpenRetry = isRetry && run.hasQueuedChildren
+            // Resumed cleanup may have closes behind older retries, and an earlier close waits for those.
+            hasOpenRetry = isRetry && run.hasQueuedChildren && run.cancellation == nil
             return false
         }
         let id = ByteText(message.workflowID)
