@@ -360,6 +360,11 @@ struct ServiceReleaseTests {
             try world.pass(steps: 20)
         }
         #expect(Set(world.versions("a")) == [1] && world.planner?.troubles["a"]?.hasSuffix("it waits for b") == true)
+        if instances > 1 {
+            world.lose(try #require(world.ready("a").first).node)
+            try world.pass(steps: 3)
+            #expect(world.versions("a") == [1, 1])
+        }
         try want(2, after: 1)
         try world.pass(steps: 60)
         #expect(Set(world.versions("a")) == [2])
@@ -369,6 +374,30 @@ struct ServiceReleaseTests {
             #expect(!world.versions("a").contains(3) || world.versions("b") == [2, 2])
         }
         #expect(Set(world.versions("a")) == [3])
+    }
+
+    @Test("scaling down during a rollout stops the instances that are not ready first")
+    func scaledDown() throws {
+        var world = try World(nodes: 3)
+        try world.want(spec(1, 2))
+        try world.pass(steps: 3)
+        for instances in [4, 2] {
+            try world.want(spec(2, instances))
+            try world.plan()
+        }
+        #expect(!world.ready("a").isEmpty)
+    }
+
+    @Test("a canary that waits for the node of an old instance stops no other one")
+    func canaryWithoutCapacity() throws {
+        var world = try World(nodes: 3)
+        for version in [UInt32(1), 2] {
+            var apart = spec(version, 3, .canary, least: 0)
+            apart.placement.apart = ["a"]
+            try world.want(apart)
+            if version == 1 { try world.pass(steps: 3) } else { try world.plan() }
+        }
+        #expect(world.versions("a") == [1, 1])
     }
 
     @Test("a canary starts no second copy of a version that was a singleton")

@@ -31,7 +31,7 @@ extension ServicePlanner {
         }
         if staying.count > spec.instances { endSurplus(of: &staying, release) }
         let isWaiting = awaitsDependencies(release, among: staying)
-        if staying.count < spec.instances, !isWaiting, fill(release, staying, failed) { return }
+        if staying.count < spec.instances, fill(release, staying, failed) { return }
         let relieved = Set(reliefs.compactMap(\.relieved))
         guard !move(staying.filter { !relieved.contains($0.number) }, release) else { return }
         if staying.allSatisfy({ $0.revision == release.revision }) {
@@ -67,7 +67,7 @@ extension ServicePlanner {
         _ staying: [ServiceInstance], by reliefs: [ServiceInstance], _ release: ServiceRelease
     ) {
         let revisions = Dictionary(uniqueKeysWithValues: staying.map { ($0.number, $0.revision) })
-        let ready = reliefs.filter { relief in
+        var ready = reliefs.filter { relief in
             if relief.phase == .ready, revisions[relief.relieved ?? 0] == relief.revision { return true }
             return !(release.isPaused && relief.revision == release.revision) && isProven(relief, release)
         }
@@ -75,7 +75,9 @@ extension ServicePlanner {
             // All of them at once, where it is about another version.
             let old = staying.filter { $0.revision != release.revision }
             let relieved = Set(ready.compactMap(\.relieved))
-            guard old.allSatisfy({ relieved.contains($0.number) }) else { return }
+            if !old.allSatisfy({ relieved.contains($0.number) }) {
+                ready.removeAll { revisions[$0.relieved ?? 0] != $0.revision }
+            }
         }
         for relief in ready {
             guard let old = staying.first(where: { $0.number == relief.relieved }) else { continue }
@@ -101,7 +103,7 @@ extension ServicePlanner {
         _ release: ServiceRelease, _ staying: [ServiceInstance], _ failed: [ServiceInstance]
     ) -> Bool {
         let spec = release.wanted
-        if staying.isEmpty, let reason = awaited(by: spec) {
+        if staying.isEmpty, let reason = awaited(byFirstOf: release) {
             troubles[spec.name] = reason
             return false
         }
@@ -126,7 +128,7 @@ extension ServicePlanner {
         var candidates: [NodeID: [Candidate]] = [:]
         for instance in staying {
             let isGood = instance.revision == release.revision && misplacement(instance, release) == nil
-            let uselessness = (isGood ? 0 : 2) + (instance.phase == .ready ? 0 : 1)
+            let uselessness = (isGood ? 0 : 1) + (instance.phase == .ready ? 0 : 2)
             candidates[instance.node, default: []].append((uselessness, instance))
         }
         candidates = candidates.mapValues { candidates in
@@ -164,7 +166,8 @@ extension ServicePlanner {
                 count += 1
                 continue
             }
-            guard place(release, revision: instance.revision, replacing: instance, because: reason) else {
+            let revision = release.cause == .rollback && !release.isPaused ? release.revision : instance.revision
+            guard place(release, revision: revision, replacing: instance, because: reason) else {
                 let service = instance.service
                 troubles[service] = "\(reason), and \(troubles[service] ?? "it has no other place")"
                 break

@@ -54,23 +54,39 @@ extension ServicePlanner {
     /// What another instance is to run: nothing new where a release is paused, or still tried on one.
     func revisionToPlace(_ release: ServiceRelease, among staying: [ServiceInstance]) -> UInt64 {
         guard let former = release.former, !release.isDone, release.cause != .rollback else { return release.revision }
-        if release.isPaused { return former }
+        if release.isPaused || dependencyWait(release, among: staying) != nil { return former }
         let isTried = release.wanted.release.strategy == .canary && !release.wanted.isSingle
         let tried = staying.filter { $0.revision == release.revision }
         return isTried && !tried.isEmpty && !tried.contains { hasBeenWatched($0, release) }
             ? former : release.revision
     }
 
-    /// Whether old instances stay for now, because a service in `after` is not ready or is on trial itself.
+    /// The reason why old instances stay for now: a service in `after` is not ready, or has a rollout of its own.
+    /// - Returns: an empty text if that is no problem, and nil if the rollout may proceed.
+    private func dependencyWait(_ release: ServiceRelease, among staying: [ServiceInstance]) -> String? {
+        guard !release.wanted.after.isEmpty, release.isNew, !release.isPaused,
+            staying.contains(where: { $0.revision != release.revision })
+        else { return nil }
+        if let wait = awaited(by: release.wanted) { return wait }
+        let changing = release.wanted.after.compactMap { draft.releases[$0] }.filter {
+            !$0.isDone && $0.isNew && $0.former != nil
+        }
+        if let paused = changing.first(where: \.isPaused) {
+            return "it waits for the paused rollout of \(paused.wanted.name)"
+        }
+        return changing.isEmpty ? nil : ""
+    }
+
     mutating func awaitsDependencies(_ release: ServiceRelease, among staying: [ServiceInstance]) -> Bool {
-        guard release.isNew, !release.isPaused, staying.contains(where: { $0.revision != release.revision }) else {
-            return false
-        }
-        if let wait = awaited(by: release.wanted) {
-            troubles[release.wanted.name] = "\(release.title) is pending, and \(wait)"
-            return true
-        }
-        return release.wanted.after.contains { draft.releases[$0]?.isWatched == true }
+        guard let wait = dependencyWait(release, among: staying) else { return false }
+        if !wait.isEmpty { troubles[release.wanted.name] = "\(release.title) is pending, and \(wait)" }
+        return true
+    }
+
+    /// The dependency that a first instance waits for. The former version has its own.
+    func awaited(byFirstOf release: ServiceRelease) -> String? {
+        let revision = revisionToPlace(release, among: [])
+        return awaited(by: revision == release.revision ? release.wanted : release.specs[revision] ?? release.wanted)
     }
 
     /// False during a rollout of a version that no node has.
@@ -142,6 +158,12 @@ extension ServicePlanner {
             return
         case .canary:
             if !new.isEmpty, !new.contains(where: { hasBeenWatched($0, release) }) { return }
+            // The canary may be waiting for the capacity of a stopping instance.
+            if new.isEmpty, staying.count < spec.instances,
+                draft.instances(of: spec.name).contains(where: { $0.phase == .stopping })
+            {
+                return
+            }
             if new.isEmpty { old = Array(old.prefix(1)) }
         case .rolling: break
         }

@@ -24,7 +24,7 @@ extension ServicePlanner {
             troubles[spec.name] = "\(kept.node) is lost, and may run it until its lease has ended"
         } else if let reason = reasonToMove(kept, release) {
             // Where nothing could take its place it goes on.
-            if release.isDone || release.cause != .rollback, let wait = awaited(by: spec) {
+            if release.isDone || release.cause != .rollback, let wait = awaited(byFirstOf: release) {
                 troubles[spec.name] = "\(reason), and \(wait)"
                 return
             }
@@ -45,7 +45,7 @@ extension ServicePlanner {
 
     private mutating func begin(_ release: ServiceRelease, after failed: ServiceInstance?) {
         if let failed, !isDue(failed) { return }
-        if let reason = awaited(by: release.wanted) {
+        if let reason = awaited(byFirstOf: release) {
             troubles[release.wanted.name] = reason
             return
         }
