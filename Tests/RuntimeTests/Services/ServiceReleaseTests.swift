@@ -400,6 +400,35 @@ struct ServiceReleaseTests {
         #expect(world.versions("a") == [1, 1])
     }
 
+    @Test("rollouts in two blueprints that wait for each other are a problem")
+    func mutualWait() throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        for version in [UInt32(1), 2] {
+            for (name, other) in [("a", "b"), ("b", "a")] {
+                var spec = ServiceSpec(name: name, version: version, instances: 2)
+                if version == 2 { spec.after = [other] }
+                let known = world.state.services.blueprint(named: name)?.revision ?? 0
+                try world.apply([.changeServices(.apply(Blueprint(name: name, revision: known, services: [spec])))])
+            }
+            try world.pass(steps: 5)
+        }
+        #expect(world.planner?.troubles["a"]?.hasSuffix("wait for each other") == true)
+    }
+
+    @Test("the old version of a paused rollout does not wait for a dependency of the new one", arguments: [1, 2])
+    func pausedDependency(instances: Int) throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        try world.want(spec(1, instances))
+        try world.pass(steps: 3)
+        var next = spec(2, instances)
+        next.after = ["b"]
+        try world.want(next, ServiceSpec(name: "b", version: 1, instances: 0))
+        try world.apply([.changeServices(.steer(service: "a", .pause, reason: ""))])
+        for lost in world.ready("a") { try world.apply([.changeServices(.forget(instance: lost.number))]) }
+        try world.pass(steps: 5)
+        #expect(world.versions("a") == Array(repeating: 1, count: instances))
+    }
+
     @Test("a canary starts no second copy of a version that was a singleton")
     func canaryOfSingleton() throws {
         var world = try World(nodes: 3)

@@ -69,10 +69,17 @@ extension ServicePlanner {
         else { return nil }
         if let wait = awaited(by: release.wanted) { return wait }
         let changing = release.wanted.after.compactMap { draft.releases[$0] }.filter {
-            !$0.isDone && $0.isNew && $0.former != nil
+            !$0.isDone && ($0.cause == .rollback || $0.isNew && $0.former != nil)
         }
         if let paused = changing.first(where: \.isPaused) {
             return "it waits for the paused rollout of \(paused.wanted.name)"
+        }
+        // Only cycles within one blueprint are refused.
+        var (pending, seen) = (changing.map(\.wanted.name), Set<String>())
+        while let name = pending.popLast() {
+            if name == release.wanted.name { return "its rollout and those in 'after' wait for each other" }
+            guard seen.insert(name).inserted, let other = draft.releases[name], other.isWatched else { continue }
+            pending += other.wanted.after
         }
         return changing.isEmpty ? nil : ""
     }
