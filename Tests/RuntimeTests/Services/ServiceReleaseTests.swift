@@ -429,6 +429,20 @@ struct ServiceReleaseTests {
         #expect(world.versions("a") == Array(repeating: 1, count: instances))
     }
 
+    @Test(
+        "a fix replaces the instance of a superseded rollout first",
+        arguments: [ReleasePolicy.Strategy.canary, .rolling])
+    func superseded(strategy: ReleasePolicy.Strategy) throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        for version in UInt32(1)...4 {
+            var slow = spec(version, 3, strategy)
+            slow.release.watch = .seconds(600)
+            try world.want(slow)
+            try world.pass(steps: 3)
+            #expect(world.versions("a").sorted() == [1, 1, version])
+        }
+    }
+
     @Test("a canary starts no second copy of a version that was a singleton")
     func canaryOfSingleton() throws {
         var world = try World(nodes: 3)

@@ -113,10 +113,12 @@ enum ServiceCommands {
                 ]
             )
             for instance in service["instances"]?.elements ?? [] {
+                let detail = instance["trouble"]?.cell ?? instance["reason"]?.cell ?? ""
+                let note = instance["current"] == .bool(false) ? "outdated; \(detail)" : detail
                 places.add(
                     ["\(name) \(instance["number"]?.cell ?? "")"]
                         + ["node", "version", "phase", "since", "starts", "address"].map { instance[$0]?.cell ?? "" }
-                        + [instance["trouble"]?.cell ?? instance["reason"]?.cell ?? ""])
+                        + [note])
             }
         }
         for service in removed {

@@ -128,7 +128,8 @@ extension ServicePlanner {
         var candidates: [NodeID: [Candidate]] = [:]
         for instance in staying {
             let isGood = instance.revision == release.revision && misplacement(instance, release) == nil
-            let uselessness = (isGood ? 0 : 1) + (instance.phase == .ready ? 0 : 2)
+            let isSuperseded = instance.revision != release.revision && instance.revision != release.former
+            let uselessness = (isGood ? 0 : isSuperseded ? 2 : 1) + (instance.phase == .ready ? 0 : 3)
             candidates[instance.node, default: []].append((uselessness, instance))
         }
         candidates = candidates.mapValues { candidates in

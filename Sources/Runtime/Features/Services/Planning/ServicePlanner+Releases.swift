@@ -152,6 +152,8 @@ extension ServicePlanner {
         let spec = release.wanted
         let relieved = Set(reliefs.compactMap(\.relieved))
         var old = staying.filter { $0.revision != release.revision && !relieved.contains($0.number) }
+        // A superseded or rejected version goes before the one that has proven itself.
+        old = old.filter { $0.revision != release.former } + old.filter { $0.revision == release.former }
         let new = (staying + reliefs).filter { $0.revision == release.revision }
         var available = 0
         for instance in staying where isProven(instance, release) { available += 1 }
