@@ -66,6 +66,44 @@ struct InterruptedCleanupTests {
         #expect(effects.lines.count == 2)
     }
 
+    @Test(
+        "a cancelled run repeats a refund that a hold has cut off, although a rollback has removed its cause",
+        arguments: [true, false])
+    func rolledBackCause(isUndo: Bool) async throws {
+        let (effects, isBad) = (Notes(), Lock(true))
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            let refund: @Sendable (StepContext) async throws -> Void = { step in
+                if isBad.withLock({ $0 }) { try await step.clock.sleep(for: .seconds(900)) }
+                effects.add("refund")
+            }
+            do {
+                try await context.compensating { scope in
+                    try await context.step("charge") { _ in effects.add("charge") }
+                    if isUndo { scope.undo("refund") { try await refund($0) } }
+                    if isBad.withLock({ $0 }) { throw QueueSamples.Refusal() }
+                    _ = try await context.receive(QueueSamples.go)
+                }
+            } catch {
+                if !isUndo { try await context.shielded { try await context.step("refund") { try await refund($0) } } }
+                throw error
+            }
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "r", input: 0)
+            await simulation.advance(by: .seconds(3))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(15))
+            try await node.control("r", .cancel)
+            isBad.withLock { $0 = false }
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(5))
+            #expect(try await node.describe("r").info.status == .cancelled)
+        }
+        #expect(effects.lines == ["charge", "refund"])
+    }
+
     @Test("the grace period starts over after an interruption", arguments: ["outage", "restart", "hold"])
     func renewed(interruption: String) async throws {
         let payment = payment { try await $0.clock.sleep(for: .seconds(25)) }

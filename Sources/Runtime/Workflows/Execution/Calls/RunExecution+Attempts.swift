@@ -164,9 +164,10 @@ extension RunExecution {
     }
 
     /// Whether the run was cancelled while the step was running, so that the step makes no further attempt. A step in
-    /// doubt continues, because only its result can tell whether there is an effect to compensate.
+    /// doubt continues, because only its result can tell whether there is an effect to compensate. So does cleanup.
     private func wasRunningAtCancellation(_ step: StepKey) -> Bool {
         state.withLock { $0.scheduler.cancellation.runningSteps?.contains(step) ?? false } && !keepsRetrying(step)
+            && listens(step)
     }
 
     private func keepsRetrying(_ step: StepKey) -> Bool {

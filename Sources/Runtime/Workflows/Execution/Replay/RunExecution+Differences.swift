@@ -169,6 +169,8 @@ extension RunExecution {
         guard recorded.interruptedAt != 0, followsRelease4 else { return [] }
         return state.withLock { $0.claims.startedCalls }.filter(\.isEffect).map(\.key).filter { step in
             recorded.begunAt(of: step) != nil && recorded.attempts[step]?.nextAt ?? .min <= recorded.interruptedAt
+                && !Fingerprint.isUndo(
+                    recorded.progress[step]?.fingerprint ?? recorded.attempts[step]?.fingerprint ?? 0)
         }.sorted()
     }
 
