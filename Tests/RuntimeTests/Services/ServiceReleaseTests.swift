@@ -443,6 +443,18 @@ struct ServiceReleaseTests {
         }
     }
 
+    @Test("scaling down does not end the watch of a blue-green rollout")
+    func scaledGreens() throws {
+        var world = try World(nodes: 3)
+        for (version, instances) in [(UInt32(1), 4), (2, 4), (2, 3)] {
+            var slow = spec(version, instances, .blueGreen)
+            slow.release.watch = .seconds(600)
+            try world.want(slow)
+            try world.pass(steps: 3)
+        }
+        #expect(world.versions("a").sorted() == [1, 1, 1, 2, 2, 2])
+    }
+
     @Test("a canary starts no second copy of a version that was a singleton")
     func canaryOfSingleton() throws {
         var world = try World(nodes: 3)

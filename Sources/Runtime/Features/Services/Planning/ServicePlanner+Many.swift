@@ -33,7 +33,10 @@ extension ServicePlanner {
         let isWaiting = awaitsDependencies(release, among: staying)
         if staying.count < spec.instances, fill(release, staying, failed) { return }
         let relieved = Set(reliefs.compactMap(\.relieved))
-        guard !move(staying.filter { !relieved.contains($0.number) }, release) else { return }
+        // The rollout replaces a rejected instance, where a move would start its version again.
+        let proceeds = !isWaiting && release.isWatched && isOffered(release)
+        let movable = staying.filter { !relieved.contains($0.number) && !(proceeds && release.rejects($0)) }
+        guard !move(movable, release) else { return }
         if staying.allSatisfy({ $0.revision == release.revision }) {
             // The others have no place, which must not keep the version on trial forever.
             if !staying.isEmpty, staying.count < spec.instances, staying.count == instances.count {
@@ -128,8 +131,12 @@ extension ServicePlanner {
         var candidates: [NodeID: [Candidate]] = [:]
         for instance in staying {
             let isGood = instance.revision == release.revision && misplacement(instance, release) == nil
-            let isSuperseded = instance.revision != release.revision && instance.revision != release.former
-            let uselessness = (isGood ? 0 : isSuperseded ? 2 : 1) + (instance.phase == .ready ? 0 : 3)
+            // Scaling down must not promote a version that is on trial.
+            let isOnTrial =
+                instance.revision == release.revision && !release.isDone && release.isNew
+                && release.former != nil && (release.isPaused || !hasBeenWatched(instance, release))
+            let rank = release.rejects(instance) ? 3 : isOnTrial ? 2 : isGood ? 0 : 1
+            let uselessness = rank + (instance.phase == .ready ? 0 : 4)
             candidates[instance.node, default: []].append((uselessness, instance))
         }
         candidates = candidates.mapValues { candidates in

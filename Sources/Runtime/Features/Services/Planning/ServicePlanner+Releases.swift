@@ -130,7 +130,7 @@ extension ServicePlanner {
         return false
     }
 
-    private func hasBeenWatched(_ instance: ServiceInstance, _ release: ServiceRelease) -> Bool {
+    func hasBeenWatched(_ instance: ServiceInstance, _ release: ServiceRelease) -> Bool {
         guard instance.phase == .ready else { return false }
         return release.isDone || release.former == nil && release.cause != .rollback
             || instance.revision != release.revision
@@ -153,7 +153,7 @@ extension ServicePlanner {
         let relieved = Set(reliefs.compactMap(\.relieved))
         var old = staying.filter { $0.revision != release.revision && !relieved.contains($0.number) }
         // A superseded or rejected version goes before the one that has proven itself.
-        old = old.filter { $0.revision != release.former } + old.filter { $0.revision == release.former }
+        old = old.filter(release.rejects) + old.filter { !release.rejects($0) }
         let new = (staying + reliefs).filter { $0.revision == release.revision }
         var available = 0
         for instance in staying where isProven(instance, release) { available += 1 }
@@ -173,7 +173,9 @@ extension ServicePlanner {
             {
                 return
             }
-            if new.isEmpty { old = Array(old.prefix(1)) }
+            if new.isEmpty, let first = old.first {
+                old = [old.first { $0.phase != .ready && $0.revision == first.revision } ?? first]
+            }
         case .rolling: break
         }
         let reason = release.replacementReason
@@ -204,6 +206,11 @@ extension ServiceRelease {
         let version = described.version
         return former.flatMap { specs[$0]?.version } == version
             ? "the change to version \(version)" : "version \(version)"
+    }
+
+    /// Whether an instance has a version that was superseded or rolled back.
+    func rejects(_ instance: ServiceInstance) -> Bool {
+        instance.revision != revision && (former == nil || (instance.revision == former) == (cause == .rollback))
     }
 
     /// Why an instance of another revision is stopped.
