@@ -455,6 +455,22 @@ struct ServiceReleaseTests {
         #expect(world.versions("a").sorted() == [1, 1, 1, 2, 2, 2])
     }
 
+    @Test("a rollback keeps the size that was set during an unfinished restart", arguments: [0, 1, 6])
+    func scaledRestart(instances: Int) throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        world.broken = [WorkflowType("a", version: 2)]
+        try world.want(spec(1, 3))
+        try world.pass(steps: 3)
+        for step in [ServiceChange.ReleaseStep.restart, .pause] {
+            try world.apply([.changeServices(.steer(service: "a", step, reason: ""))])
+        }
+        for wanted in [spec(1, instances), spec(2, 3)] {
+            try world.want(wanted)
+            try world.pass(steps: 30)
+        }
+        #expect(world.versions("a") == Array(repeating: 1, count: instances))
+    }
+
     @Test("a canary starts no second copy of a version that was a singleton")
     func canaryOfSingleton() throws {
         var world = try World(nodes: 3)

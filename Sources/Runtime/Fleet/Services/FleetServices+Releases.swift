@@ -16,6 +16,10 @@ extension FleetServices {
         let known = release.specs.filter { $0.value.runsSame(as: spec, atLevel: level) }.keys
         if spec.runsSame(as: release.wanted, atLevel: level) {
             release.specs[release.revision] = spec
+            // A rollout that supersedes the restart falls back to the revision before it.
+            if level >= FeatureLevel.release4, release.cause == .restart, !release.isDone, let former = release.former {
+                release.specs[former] = spec
+            }
         } else if level < FeatureLevel.release3 {
             release.turn(to: known.max() ?? lastRevision, spec, .change, time: time)
         } else if isRollback {
