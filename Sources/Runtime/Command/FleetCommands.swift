@@ -27,24 +27,31 @@ enum FleetCommands {
                     + (ids.map { "; cut off so far: \($0.printable)" } ?? "")
                     + (start.duration(to: .now) > .seconds(30) ? "; if a step hangs, restart that node" : ""))
             try await Task.sleep(for: .milliseconds(200))
-            status = try client.get("/v1/fleet/hold")
+            do { status = try client.get("/v1/fleet/hold") } catch {
+                // The operator may have restarted this node to end a step.
+                nameRuns(in: status, progress)
+                throw error
+            }
         }
         guard status["isHeld"] == .bool(true) else { throw CommandError("the fleet was resumed in the meantime") }
         progress.line("The fleet is on hold. It answers reads, and runs nothing until 'flotilla fleet resume'.")
         if let busy = nodes(status["busyNodes"]) {
             progress.line("Steps or services are still finishing on node \(busy).")
         }
-        if let ids = status["interruptedRuns"]?.elements.compactMap(\.text) {
-            progress.line(
-                "Steps were cut off, and may have had their effects, in runs such as: \(ids.joined(separator: ", ").printable)"
-            )
-            progress.line(
-                "A task, or a step that ignores cancellation, may still be running. Kill its process to end it.")
-        }
+        nameRuns(in: status, progress)
         guard let unreachable = nodes(status["unreachableNodes"]) else { return }
         progress.line(
             "Node \(unreachable) did not answer, and stops as soon as it learns of the hold. Its steps may be cut off too."
         )
+    }
+
+    private static func nameRuns(in status: JSONValue, _ progress: Progress) {
+        guard let ids = status["interruptedRuns"]?.elements.compactMap(\.text) else { return }
+        progress.line(
+            "Steps were cut off, and may have had their effects, in runs such as: \(ids.joined(separator: ", ").printable)"
+        )
+        progress.line(
+            "A task, or a step that ignores cancellation, may still be running. Kill its process to end it.")
     }
 
     private static func nodes(_ list: JSONValue?) -> String? {

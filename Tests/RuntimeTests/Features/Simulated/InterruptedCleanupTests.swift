@@ -104,6 +104,33 @@ struct InterruptedCleanupTests {
         #expect(effects.lines == ["charge", "refund"])
     }
 
+    @Test("a step that runs again after its timeout has expired in a hold gets the grace period", arguments: [2, 900])
+    func overdueStep(seconds: Int) async throws {
+        let (effects, delay) = (Notes(), Lock(900))
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            try await context.compensating { scope in
+                try await context.withTimeout(.seconds(20)) {
+                    try await context.step("charge") { try await $0.clock.sleep(for: .seconds(delay.withLock { $0 })) }
+                    scope.undo("refund") { _ in effects.add("refund") }
+                    try await context.step("ship") { _ in effects.add("ship") }
+                }
+            }
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "r", input: 0)
+            await simulation.advance(by: .seconds(3))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(30))
+            delay.withLock { $0 = seconds }
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(12))
+            #expect(try await node.describe("r").info.status == .failed)
+        }
+        #expect(effects.lines == (seconds == 2 ? ["refund"] : []))
+    }
+
     @Test("the grace period starts over after an interruption", arguments: ["outage", "restart", "hold"])
     func renewed(interruption: String) async throws {
         let payment = payment { try await $0.clock.sleep(for: .seconds(25)) }

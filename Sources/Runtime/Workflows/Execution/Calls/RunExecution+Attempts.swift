@@ -12,11 +12,13 @@ extension RunExecution {
     func attempts(
         at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (PendingCall.Reply, (any Error)?) {
-        guard scope.compensation != nil, !scope.isShielded, keepsRetrying(step) else {
+        let isOverdue = state.withLock { $0.scheduler.isInDoubtAfterTimeout(RecordKey(.step, step)) }
+        guard isOverdue || scope.compensation != nil && !scope.isShielded && keepsRetrying(step) else {
             return try await repeatAttempts(at: step, call, scope, body)
         }
         // The grace period of a step in doubt also covers its retries.
-        return try await sparing(step) {
+        let end = isOverdue ? environment.loop.now.advanced(by: environment.limits.stepGracePeriod) : nil
+        return try await sparing(step, until: end) {
             do { return .success(try await repeatAttempts(at: step, call, scope, body)) } catch {
                 return .failure(error)
             }
@@ -139,16 +141,16 @@ extension RunExecution {
 
     /// Runs an attempt of a saga's step. In a cancelled run, the first branch that ends cancels the others. Their running
     /// steps get the grace period first, because an interrupted step registers no undo.
+    /// - Parameter end: no cancellation reaches the step before this time.
     private func sparing<Value>(
-        _ step: StepKey, _ attempt: () async -> Result<Value, any Error>
+        _ step: StepKey, until end: MonotonicTime? = nil, _ attempt: () async -> Result<Value, any Error>
     ) async -> Result<Value, any Error> {
         do {
             return try await inTask(on: executor, attempt) { [self] task in
-                guard state.withLock({ $0.scheduler.cancellation.runningSteps?.contains(step) == true }) else {
-                    return task.cancel()
-                }
+                let wasRunning = state.withLock { $0.scheduler.cancellation.runningSteps?.contains(step) == true }
                 let (loop, grace) = (environment.loop, environment.limits.stepGracePeriod)
-                loop.execute { _ = loop.schedule(at: loop.now.advanced(by: grace)) { task.cancel() } }
+                guard wasRunning || end != nil && !isOver else { return task.cancel() }
+                loop.execute { _ = loop.schedule(at: end ?? loop.now.advanced(by: grace)) { task.cancel() } }
             }
         } catch {
             return .failure(error)

@@ -299,6 +299,11 @@ extension ReplayScheduler {
         }
     }
 
+    /// Whether a step runs again beside an expired timeout, which would abort it before its result can show an effect.
+    func isInDoubtAfterTimeout(_ step: RecordKey) -> Bool {
+        expiredTimeouts > 0 && calls[step].map { $0.traits.isInDoubt && $0.traits.hasGracePeriod } == true
+    }
+
     var checksOfNewWaits: [@Sendable () -> Bool] { new.elements.compactMap { calls[$0.value]?.traits.mayBeOver } }
 
     var firstDeadline: Int64? { deadlines.first?.key.time }
