@@ -12,13 +12,11 @@ extension RunExecution {
     func attempts(
         at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (PendingCall.Reply, (any Error)?) {
-        let isOverdue = state.withLock { $0.scheduler.isInDoubtAfterTimeout(RecordKey(.step, step)) }
-        guard isOverdue || scope.compensation != nil && !scope.isShielded && keepsRetrying(step) else {
+        guard scope.compensation != nil, !scope.isShielded, keepsRetrying(step) else {
             return try await repeatAttempts(at: step, call, scope, body)
         }
         // The grace period of a step in doubt also covers its retries.
-        let end = isOverdue ? environment.loop.now.advanced(by: environment.limits.stepGracePeriod) : nil
-        return try await sparing(step, until: end) {
+        return try await sparing(step) {
             do { return .success(try await repeatAttempts(at: step, call, scope, body)) } catch {
                 return .failure(error)
             }
@@ -28,6 +26,7 @@ extension RunExecution {
     private func repeatAttempts(
         at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (PendingCall.Reply, (any Error)?) {
+        let isOverdue = state.withLock { $0.scheduler.isInDoubtAfterTimeout(RecordKey(.step, step)) }
         try await untilWritten()
         let tried = recorded.attempts[step]
         let first = Int(tried?.effort.attempt ?? 0) + 1
@@ -75,7 +74,8 @@ extension RunExecution {
             }
             let deadline = call.policy?.deadline(from: begunAt)
             let here = try self.heart(of: step, attempt: attempt, after: heart)
-            let (outcome, effort) = try await makeAttempt(attempt, here, call, scope, until: deadline, body)
+            let (outcome, effort) = try await makeAttempt(
+                attempt, here, call, scope, until: deadline, isOverdue: isOverdue && attempt == first, body)
             switch outcome {
             case .success(let bytes):
                 let keeping = UInt64(max(1, environment.limits.stepsInMemory))
@@ -107,7 +107,7 @@ extension RunExecution {
 
     private func makeAttempt(
         _ attempt: Int, _ heart: StepHeart, _ call: StepCall, _ scope: BranchScope, until deadline: Int64?,
-        _ body: (StepContext) async throws -> [UInt8]
+        isOverdue: Bool, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (Result<[UInt8], any Error>, StepEffort) {
         let (step, policy) = (heart.step, call.policy)
         let (start, wallStart) = (environment.loop.now, environment.loop.wallNow)
@@ -123,9 +123,12 @@ extension RunExecution {
                     of: body, context, policy, until: deadline, observesCancellation: observesCancellation)
         }
         let mayNeedUndo = scope.compensation != nil && !scope.isShielded && semantics == .v2 && !keepsRetrying(step)
+        let end = isOverdue ? start.advanced(by: environment.limits.stepGracePeriod) : nil
         mark?.enter()
         let outcome = await TrapMark.$part.withValue(step.name.text) {
-            await BranchScope.$current.withValue(inner) { mayNeedUndo ? await sparing(step, run) : await run() }
+            await BranchScope.$current.withValue(inner) {
+                mayNeedUndo || isOverdue ? await sparing(step, until: end, run) : await run()
+            }
         }
         mark?.leave()
         heart.end()
@@ -150,7 +153,9 @@ extension RunExecution {
                 let wasRunning = state.withLock { $0.scheduler.cancellation.runningSteps?.contains(step) == true }
                 let (loop, grace) = (environment.loop, environment.limits.stepGracePeriod)
                 guard wasRunning || end != nil && !isOver else { return task.cancel() }
-                loop.execute { _ = loop.schedule(at: end ?? loop.now.advanced(by: grace)) { task.cancel() } }
+                // A step that keeps retrying has had the grace period of the cancellation around all its attempts.
+                let limit = wasRunning && !keepsRetrying(step) ? nil : end
+                loop.execute { _ = loop.schedule(at: limit ?? loop.now.advanced(by: grace)) { task.cancel() } }
             }
         } catch {
             return .failure(error)
