@@ -118,7 +118,8 @@ extension Run {
     }
 
     fileprivate var hungSteps: [StepKey] {
-        guard status == .running, !isInCleanup else { return [] }
+        // Another branch may have cleaned up already.
+        guard status == .running, isStoppedByTimeout else { return [] }
         return stepsAtCancellation.filter { outcome(of: RecordKey(.step, $0)) == nil && !isArchived($0) }.sorted()
     }
 

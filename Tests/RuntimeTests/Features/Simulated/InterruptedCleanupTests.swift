@@ -131,6 +131,36 @@ struct InterruptedCleanupTests {
         #expect(effects.lines == (seconds == 2 ? ["refund"] : []))
     }
 
+    @Test("a timeout cuts off a hung step although another branch has compensated")
+    func hungSibling() async throws {
+        let effects = Notes()
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            try await context.compensating { outer in
+                outer.undo("release") { _ in effects.add("release") }
+                _ = try await context.map([0, 900]) { seconds in
+                    try await context.compensating { scope in
+                        try await context.step("charge") { step in
+                            effects.add("charge")
+                            try await step.clock.sleep(for: .seconds(seconds))
+                        }
+                        scope.undo("refund") { _ in effects.add("refund") }
+                        try await context.sleep(for: .seconds(900))
+                    }
+                }.get()
+            }
+            return 0
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(
+                order, id: "r", input: 0, options: StartOptions(timeout: .seconds(6), gracePeriod: .seconds(15)))
+            await simulation.advance(by: .seconds(30))
+            #expect(try await node.describe("r").info.status == .terminated)
+            await #expect(throws: WorkflowError.self) { try await node.control("r", .retry) }
+        }
+        #expect(effects.lines == ["charge", "charge", "refund", "release"])
+    }
+
     @Test("the grace period starts over after an interruption", arguments: ["outage", "restart", "hold"])
     func renewed(interruption: String) async throws {
         let payment = payment { try await $0.clock.sleep(for: .seconds(25)) }
