@@ -39,15 +39,18 @@ extension WorkflowState {
     }
 
     /// Fails the steps that have kept the function from its cleanup for the whole grace period, and replays it.
-    /// - Returns: false if there are none.
+    /// - Returns: false if there are none, or if a cleanup step has outlasted that period too. A replay would repeat it.
     private mutating func cutOffHungSteps(of key: RunKey, _ context: ApplyContext) -> Bool {
-        guard let (sequence, hung) = runs.read(key, { ($0.sequence, $0.hungSteps) }), !hung.isEmpty else {
+        guard let (sequence, hung, wasInCleanup) = runs.read(key, { ($0.sequence, $0.hungSteps, $0.isInCleanup) }),
+            !hung.isEmpty
+        else {
             return false
         }
         transition(key) { run in
             for step in hung { run.cutOff(step, context) }
             run.endLease()
         }
+        guard runs.read(key, { wasInCleanup && !$0.begunSteps.isEmpty }) != true else { return false }
         reassign(sequence, at: context.time)
         return true
     }
