@@ -301,7 +301,9 @@ extension ReplayScheduler {
 
     /// Whether a step runs again beside an expired timeout, which would abort it before its result can show an effect.
     func isInDoubtAfterTimeout(_ step: RecordKey) -> Bool {
-        expiredTimeouts > 0 && calls[step].map { $0.traits.isInDoubt && $0.traits.hasGracePeriod } == true
+        // No earlier owner has run a step that a deploy has added.
+        expiredTimeouts > 0 && !position.isAdded(step)
+            && calls[step].map { $0.traits.isInDoubt && $0.traits.hasGracePeriod } == true
     }
 
     var checksOfNewWaits: [@Sendable () -> Bool] { new.elements.compactMap { calls[$0.value]?.traits.mayBeOver } }
