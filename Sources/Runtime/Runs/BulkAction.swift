@@ -55,7 +55,7 @@ package struct BulkOrder: Codable, Sendable {
         var target: WorkflowTarget?
         /// When the operation began, if it cancels runs.
         var cancelsFrom: Int64?
-        /// When the operation began, if it pauses runs.
+        /// The start time of the operation, if it pauses runs.
         var pausesFrom: Int64?
 
         func isApplied(to run: Run) -> Bool {

@@ -64,8 +64,8 @@ package protocol OutboxAccess: GroupAccess {
 
 /// Delivers the messages between runs, of the groups that this node leads; see `RunRelations`.
 ///
-/// What one run tells another arrives in the order in which it was told; only `RetryOrder` makes others wait for it. What cannot be
-/// delivered now is tried again for as long as this node leads, and by the next leader then.
+/// Messages from one run to another arrive in order. Other recipients wait for them only under `RetryOrder`.
+/// A failed delivery is retried for as long as this node leads, and then by the next leader.
 ///
 /// The places are few, so groups take turns where they are all taken, and a pair whose delivery fails leaves its place
 /// to others: it is tried again in pauses, in one of some places that such pairs have among them.
