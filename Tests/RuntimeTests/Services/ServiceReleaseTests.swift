@@ -536,4 +536,33 @@ struct ServiceReleaseTests {
         #expect(world.versions("c") == expected[change])
         #expect(world.ready("d").count == (change == "replace" ? 2 : 0))
     }
+
+    @Test("the old version runs while the new one fits on no node", arguments: [1, 3], [false, true])
+    func unplaceable(instances: Int, byLabel: Bool) throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        for node in world.state.nodes.keys.sorted() { try world.offer(node, processors: 2_000) }
+        try world.want(spec(1, 3))
+        try world.pass(steps: 3)
+        var next = spec(2, instances)
+        if byLabel { next.placement.labels = [NodeLabel("gpu", "yes")] } else { next.placement.processors = 9_000 }
+        try world.want(next)
+        for isHeld in [false, true, false] {
+            try world.apply([.setHold(isHeld)])
+            try world.pass(steps: 5)
+            #expect(world.versions("a") == Array(repeating: 1, count: isHeld ? 0 : instances))
+        }
+        #expect(world.planner?.troubles["a"] != nil)
+    }
+
+    @Test("a blue-green rollback sends no traffic to the rejected version")
+    func rejectedGreens() throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        for (version, count) in [(UInt32(1), 2), (2, 3)] {
+            try world.want(spec(version, count, .blueGreen))
+            try world.pass(steps: 2)
+        }
+        try world.apply([.changeServices(.steer(service: "a", .undo, reason: ""))])
+        let services = world.state.services
+        #expect(services.endpoints(of: "a").map { services.spec(of: $0)?.version } == [1, 1])
+    }
 }

@@ -68,7 +68,8 @@ struct RolloutWait {
         let ours = all.filter { services.contains($0["name"]?.text ?? "") }
         func name(_ service: JSONValue) -> String { service["name"]?.cell ?? "" }
         func note(_ service: JSONValue) -> String {
-            "\(name(service)): \(service["note"]?.cell ?? "it was rolled back")"
+            let (own, text) = (name(service), service["note"]?.cell ?? "it was rolled back")
+            return text.hasPrefix("\(own): ") || text.hasPrefix("\(own) version ") ? text : "\(own): \(text)"
         }
         let rolledBack = ours.filter { $0["rolledBack"] == true }
         if let blueprint {

@@ -200,7 +200,7 @@ enum ServiceCommands {
             _ = try client.send("POST", path(options) + "/\(action)", body: JSONText(.object(body)))
             let text =
                 switch action {
-                case .pause: "Paused the rollout of \(name)."
+                case .pause: "Paused the rollout of \(name), if it has one. Its instances keep running."
                 case .resume: "Resumed the rollout of \(name)."
                 case .undo:
                     "Rolling \(name) back to its previous spec. If it was restarting, that only aborts the restart."

@@ -26,7 +26,9 @@ extension FleetServices {
             release.turn(to: known.max() ?? lastRevision, spec, .rollback, time: time)
             // A further rollback must not bring back a part of the rejected blueprint.
             if level >= FeatureLevel.release4 { release.former = nil }
-        } else if !release.isDone, let former = release.former, known.contains(former) {
+        } else if !release.isDone, level < FeatureLevel.release4 || release.cause != .rollback,
+            let former = release.former, known.contains(former)
+        {
             release.turn(to: former, spec, .rollback, time: time)
         } else {
             // After a finished rollout, even an earlier spec is watched, because its surroundings may have changed.

@@ -54,6 +54,9 @@ package struct FleetServices: Sendable {
         guard let release = releases[service], !release.isDone, release.wanted.release.strategy == .blueGreen else {
             return ready
         }
+        // Instances of a rejected or superseded version may still be ready.
+        let trusted = release.former ?? (release.cause == .rollback ? release.revision : nil)
+        if case let proven = ready.filter({ $0.revision == trusted }), !proven.isEmpty { return proven }
         let old = ready.filter { $0.revision != release.revision }
         return old.isEmpty ? ready : old
     }

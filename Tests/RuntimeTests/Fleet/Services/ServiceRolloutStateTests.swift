@@ -136,4 +136,16 @@ struct ServiceRolloutStateTests {
         #expect(throws: ManagementRefused.self) { try old.steer(.restart) }
         #expect(old.state.serialize() == before)
     }
+
+    @Test("a version that is applied again during its rollback is watched")
+    func reappliedInRollback() throws {
+        var fleet = Fleet(level: FeatureLevel.release4)
+        for version: UInt32 in [1, 2] {
+            try fleet.apply(program(version))
+            try fleet.steer(.finish)
+        }
+        try fleet.steer(.undo)
+        try fleet.apply(program(2))
+        #expect(fleet.release?.cause == .change && fleet.release?.isWatched == true)
+    }
 }

@@ -96,9 +96,19 @@ extension ServicePlanner {
         return awaited(by: revision == release.revision ? release.wanted : release.specs[revision] ?? release.wanted)
     }
 
-    /// False during a rollout of a version that no node has.
+    /// False during a rollout of a version that no node could run, even if it were empty.
     func isOffered(_ release: ServiceRelease) -> Bool {
-        !release.isWatched || draft.offers.values.contains { $0.canRun(release.wanted) }
+        guard release.isWatched else { return true }
+        let spec = release.wanted
+        return draft.offers.contains { node, offer in
+            offer.canRun(spec) && hasLabels(of: spec, node)
+                && (offer.processors == 0 || spec.placement.processors <= offer.processors)
+                && (offer.memory == 0 || spec.placement.memory <= offer.memory)
+        }
+    }
+
+    func hasLabels(of spec: ServiceSpec, _ node: NodeID) -> Bool {
+        spec.placement.labels.allSatisfy((nodes[node]?.labels ?? []).contains)
     }
 
     /// Places a missing instance. It gets the former version while no node offers the new one.

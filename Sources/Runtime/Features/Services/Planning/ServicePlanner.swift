@@ -96,7 +96,13 @@ package struct ServicePlanner {
         _ release: ServiceRelease, revision: UInt64, lease: Duration? = nil, replacing replaced: ServiceInstance? = nil,
         because cause: String = "", on target: NodeID? = nil
     ) -> Bool {
-        let spec = release.spec(running: revision)
+        var spec = release.spec(running: revision)
+        // A mistyped label of the new version must not keep the old one from running.
+        if revision != release.revision, replaced?.isLiving != true, let old = release.specs[revision],
+            !nodes.keys.contains(where: { hasLabels(of: spec, $0) })
+        {
+            spec.placement.labels = old.placement.labels
+        }
         var failures = replaced?.failures ?? []
         if let replaced, replaced.phase != .ready { failures.append(replaced.node) }
         if let replaced, replaced.isLiving {
