@@ -39,6 +39,7 @@ package struct KnownRequests: Sendable {
         known.add(RetryChild.self)
         known.add(CheckCleanup.self)
         known.add(CheckOutbox.self)
+        known.add(DelayDescendants.self)
         known.add(ForkRunRequest.self)
         known.add(DescribeQueue.self)
         known.add(SetQueue.self)

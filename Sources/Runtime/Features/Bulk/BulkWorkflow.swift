@@ -53,6 +53,8 @@ struct BulkState: Codable, Sendable {
     var isSerial: Bool?
     /// Whether a cancellation has yet to be announced to the children that it selects.
     var announces: Bool?
+    /// Whether the queued descendants of the selected runs have yet to be delayed.
+    var delaysDescendants: Bool?
     /// How long a queued child waits for the end of its selected parent. Set from `FeatureLevel.release4` on.
     var childDelay: Duration?
     /// How many of the first `ids` are such children. They occur again after their parents.
@@ -146,6 +148,13 @@ private struct BulkRunner {
 
     /// - Returns: whether there is more to do.
     mutating func runBatch() async throws -> Bool {
+        if state.delaysDescendants == true, let delay = state.childDelay {
+            state.cursor = try await context.step("delay", retry: Self.policy) { [self] _ in
+                try await delayDescendants(by: delay)
+            }
+            if state.cursor == nil { state.delaysDescendants = nil }
+            return true
+        }
         if state.announces == true {
             state.cursor = try await context.step("announce", retry: Self.policy) { [self] _ in try await announce() }
             if state.cursor == nil { state.announces = nil }
@@ -180,6 +189,25 @@ private struct BulkRunner {
         let pause = Int64(batch.targets.count) * 1_000_000_000 / Int64(state.rate)
         try await context.sleep(until: WallTime(nanoseconds: batch.listedAt + pause), name: "rate")
         return true
+    }
+
+    /// - Returns: the cursor of the next page.
+    private func delayDescendants(by delay: Duration) async throws -> String? {
+        let router = try router
+        var (ids, next) = (state.ids ?? [], String?.none)
+        if state.ids == nil {
+            let page = try await router.list(state.order.filter, after: state.cursor, limit: BulkRequest.idsMax)
+            (ids, next) = (page.runs.filter { !$0.isQueued && !isSparedObject($0) }.map(\.workflowID), page.next)
+        }
+        let missed = try await router.delayDescendants(of: ids, state.order, by: delay)
+        if missed > 0 { context.logger.warning("could not reach \(missed) runs, so queued children may start") }
+        return next
+    }
+
+    private func isSparedObject(_ run: WorkflowInfo) -> Bool {
+        let (filter, prefix) = (state.order.filter, ObjectNames.typePrefix)
+        return state.order.endsRuns && run.type.hasPrefix(prefix) && filter.type == nil
+            && filter.idPrefix?.hasPrefix(prefix) != true
     }
 
     /// No order of cancellations is safe by itself: a parent's end terminates its children, and a child's end can make its
@@ -257,8 +285,6 @@ private struct BulkRunner {
             if page.isPartial { batch.unavailable = page.unavailable }
             // Another pass follows in each of these cases.
             let mayMissParents = state.takesQueued == true || state.missed != nil || page.isPartial
-            let sparesObjects =
-                state.order.endsRuns && filter.type == nil && filter.idPrefix?.hasPrefix(ObjectNames.typePrefix) != true
             let checksAncestors = isRetry && router.core.featureLevel.agreed >= FeatureLevel.release4
             batch.targets = page.runs.filter { !isOwn($0.workflowID) }.map {
                 let follows = state.childDelay != nil && $0.parent.map { !InternalID.isInternal($0) } == true
@@ -267,7 +293,7 @@ private struct BulkRunner {
                     checksAncestors: checksAncestors && $0.parent != nil ? true : nil,
                     follows: follows ? $0.parent : nil,
                     isEarly: follows && mayMissParents ? true : nil,
-                    isObject: sparesObjects && $0.type.hasPrefix(ObjectNames.typePrefix) ? true : nil)
+                    isObject: isSparedObject($0) ? true : nil)
             }
             (batch.next, batch.isPartial) = (page.next, page.isPartial)
         }

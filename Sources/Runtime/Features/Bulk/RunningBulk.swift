@@ -45,7 +45,7 @@ struct RunningBulk: RunningFeature, BulkCalls {
         let all = try await router.count(order.filter)
         guard let ids = request.workflowIDs else { return all }
         guard router.core.featureLevel.agreed >= FeatureLevel.release4 else {
-            throw WorkflowError(.unavailable, "a count with IDs works once all nodes are upgraded")
+            return try await countByListing(ids, order.filter, from: WorkflowCount(asOf: all.asOf))
         }
         var (count, timeouts) = (WorkflowCount(asOf: all.asOf), order)
         timeouts.filter.attributes[QueueAttribute.timedOut.text] = QueueAttribute.yes.text
@@ -62,6 +62,23 @@ struct RunningBulk: RunningFeature, BulkCalls {
                 continue
             }
         }
+        return count
+    }
+
+    /// Older nodes cannot check whether one run matches a filter.
+    private func countByListing(_ ids: [String], _ filter: WorkflowFilter, from empty: WorkflowCount) async throws
+        -> WorkflowCount
+    {
+        var (count, left, cursor) = (empty, Set(ids.map { Array($0.utf8) }), String?.none)
+        repeat {
+            let page = try await router.list(filter, after: cursor, limit: BulkRequest.idsMax)
+            for run in page.runs where left.remove(Array(run.workflowID.utf8)) != nil {
+                count.byStatus[run.status, default: 0] += 1
+                if run.isQueued { count.queued += 1 }
+            }
+            count.unavailable = Set(count.unavailable + page.unavailable).sorted()
+            cursor = page.next
+        } while cursor != nil && !left.isEmpty
         return count
     }
 
@@ -91,6 +108,7 @@ struct RunningBulk: RunningFeature, BulkCalls {
         if router.core.featureLevel.agreed >= FeatureLevel.release4 {
             if order.endsRuns {
                 state.childDelay = .seconds(300 + min(3 * total / max(1, min(500, request.rate)), 86_400))
+                if try await router.count(WorkflowFilter()).queued > 0 { state.delaysDescendants = true }
             }
             await arrangeForQueues(&state)
             if order.action == .cancel { state.announces = true }

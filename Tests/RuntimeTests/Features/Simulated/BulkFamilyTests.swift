@@ -51,6 +51,30 @@ struct BulkFamilyTests {
         #expect(effects.withLock { $0 } == ["pay"])
     }
 
+    @Test("ending only the parents starts none of their queued children", arguments: [BulkAction.cancel, .terminate])
+    func onlyParents(action: BulkAction) async throws {
+        let payments = Lock(0)
+        let payment = Workflow<Int, Int>("payment", version: 1) { _, context in
+            try await context.step("pay") { _ in payments.withLock { $0 += 1 } }
+            return try await context.receive(QueueSamples.go)
+        }
+        let order = Workflow<Int, Int>("order", version: 1) { number, context in
+            try await context.child(payment, id: "c\(number)", input: 0, options: StartOptions(queue: "q")).result()
+        }
+        try await withSimulation(seed: 1, nodes: 3, workflows: [order, payment]) { simulation in
+            let node = try simulation.node(1)
+            try await node.setQueue("q", .init(concurrency: 1))
+            for number in 0..<4 { try await node.start(order, id: "p\(number)", input: number) }
+            await simulation.advance(by: .seconds(2))
+            var request = BulkRequest(action, WorkflowFilter(type: "order"))
+            request.rate = 1
+            #expect(try await node.bulk.wait(for: node.bulk.start(request).id).failures.isEmpty)
+            await simulation.advance(by: .seconds(5))
+            for number in 0..<4 { #expect(try await node.describe("c\(number)").info.status == .terminated) }
+        }
+        #expect(payments.withLock { $0 } == 1)
+    }
+
     @Test("a second cancellation spares the children that clean up after the first")
     func cleanup() async throws {
         let order = Workflow<Int, Int>("order", version: 1) { _, context in

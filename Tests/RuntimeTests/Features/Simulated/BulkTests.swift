@@ -270,6 +270,20 @@ struct BulkTests {
         }
     }
 
+    @Test("a count respects IDs during an upgrade")
+    func countDuringUpgrade() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.featureLevel = FeatureLevel.release3 }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [QueueSamples.held], configure: configure) {
+            simulation in
+            try await simulation.untilFormed()
+            let node = try simulation.node(1)
+            for id in ["a", "ab", "b"] { try await node.start(QueueSamples.held, id: id, input: 0) }
+            var request = BulkRequest(.cancel, WorkflowFilter())
+            request.ids = ["a", "missing"]
+            #expect(try await node.bulk.count(request).total == 1)
+        }
+    }
+
     @Test("during an upgrade, what an older node would widen is refused, and relative times work")
     func upgrade() async throws {
         let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.featureLevel = FeatureLevel.release2 }
