@@ -78,7 +78,7 @@ package struct ReplayMarker: Hashable, Sendable {
         case doubtful
         /// Code without this taken patch has started a step, which may be the patch's old side.
         case unpatched
-        /// The run has started or awaited this child in a shield.
+        /// The run has started or awaited this child in a shield, or this step is cleanup.
         case shielded
         /// The run has started a child in a queue, so a retry reopens its children in order.
         case queued

@@ -50,7 +50,7 @@ extension WorkflowState {
             for step in hung { run.cutOff(step, context) }
             run.endLease()
         }
-        guard runs.read(key, { wasInCleanup && !$0.begunSteps.isEmpty }) != true else { return false }
+        guard runs.read(key, { $0.hasRunningCleanup(wasInCleanup, at: context.time) }) != true else { return false }
         reassign(sequence, at: context.time)
         return true
     }
@@ -117,7 +117,15 @@ extension Run {
 
     /// The steps that the cancellation has let finish. The list is empty if an older owner has encrypted it.
     private var stepsAtCancellation: Set<StepKey> {
-        steps[.endRequest].flatMap { try? JSONCoding.decode(Set<StepKey>.self, from: $0.value) } ?? []
+        let listed = steps[.endRequest].flatMap { try? JSONCoding.decode(Set<StepKey>.self, from: $0.value) } ?? []
+        return listed.filter { !isMarked(.shielded, $0) }
+    }
+
+    fileprivate func hasRunningCleanup(_ isInCleanup: Bool, at now: Int64) -> Bool {
+        // Only a first attempt has a recorded start.
+        let retrying = attempts.sorted().filter { $0.value.nextAt ?? .max <= now }.map(\.key)
+        let running = begunSteps + retrying.filter { steps[$0] == nil && !isArchived($0) }
+        return running.contains { isInCleanup || isMarked(.shielded, $0) }
     }
 
     fileprivate var hungSteps: [StepKey] {

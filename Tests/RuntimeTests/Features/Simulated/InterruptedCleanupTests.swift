@@ -104,8 +104,10 @@ struct InterruptedCleanupTests {
         #expect(effects.lines == ["charge", "refund"])
     }
 
-    @Test("a step that runs again after its timeout has expired in a hold gets the grace period", arguments: [2, 900])
-    func overdueStep(seconds: Int) async throws {
+    @Test(
+        "a step that runs again after its timeout has expired in a hold gets the grace period", arguments: [2, 900],
+        [false, true])
+    func overdueStep(seconds: Int, crashesAgain: Bool) async throws {
         let (effects, delay) = (Notes(), Lock(900))
         let order = Workflow<Int, Int>("order", version: 1) { _, context in
             try await context.compensating { scope in
@@ -125,8 +127,14 @@ struct InterruptedCleanupTests {
             await simulation.advance(by: .seconds(30))
             delay.withLock { $0 = seconds }
             try await node.resumeFleet()
+            if crashesAgain {
+                await simulation.advance(by: .seconds(1))
+                simulation.crash(1)
+                simulation.restart(1)
+                try await simulation.untilFormed()
+            }
             await simulation.advance(by: .seconds(12))
-            #expect(try await node.describe("r").info.status == .failed)
+            #expect(try await simulation.node(1).describe("r").info.status == .failed)
         }
         #expect(effects.lines == (seconds == 2 ? ["refund"] : []))
     }
@@ -159,6 +167,67 @@ struct InterruptedCleanupTests {
             await #expect(throws: WorkflowError.self) { try await node.control("r", .retry) }
         }
         #expect(effects.lines == ["charge", "charge", "refund", "release"])
+    }
+
+    @Test("cutting off a hung step does not repeat a running refund", arguments: [false, true], [1, 2])
+    func runningRefund(beginsEarly: Bool, hangingAttempt: Int) async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { [effects] _, context in
+            _ = try await context.map([1, 900]) { seconds in
+                try await context.compensating { scope in
+                    try await context.step("charge") { try await $0.clock.sleep(for: .seconds(seconds)) }
+                    scope.undo("refund") { step in
+                        if step.attempt < hangingAttempt { throw Samples.Refusal() }
+                        effects.add("refund")
+                        try await step.clock.sleep(for: .seconds(900))
+                    }
+                    if beginsEarly { throw Samples.Refusal() }
+                    try await context.sleep(for: .seconds(900))
+                }
+            }.get()
+            return 0
+        }
+        try await simulate([order]) { simulation in
+            try await simulation.node(1).start(order, id: "r", input: 0, options: Self.options)
+            await simulation.advance(by: .seconds(80))
+            #expect(try await simulation.node(1).describe("r").info.reason?.hasSuffix("is unfinished") == true)
+        }
+        #expect(effects.lines == ["refund"])
+    }
+
+    @Test("a refund that a crash and a rollback have interrupted stays cleanup", arguments: [300, 3_000])
+    func rolledBackRefund(milliseconds: Int) async throws {
+        let isBad = Lock(true)
+        let order = Workflow<Int, Int>("order", version: 1) { [effects] _, context in
+            do {
+                try await context.step("charge") { _ in effects.add("charge") }
+                if isBad.withLock({ $0 }) { throw Samples.Refusal() }
+                try await context.step("ship") { _ in effects.add("ship") }
+                return 0
+            } catch {
+                try await context.shielded {
+                    try await context.step("refund") { step in
+                        if isBad.withLock({ $0 }) { try await step.clock.sleep(for: .seconds(900)) }
+                        effects.add("refund")
+                    }
+                }
+                throw error
+            }
+        }
+        try await simulate([order]) { simulation in
+            try await simulation.node(1).start(order, id: "r", input: 0, options: Self.options)
+            await simulation.advance(by: .milliseconds(milliseconds))
+            try await simulation.node(1).control("r", .pause)
+            simulation.crash(1)
+            isBad.withLock { $0 = false }
+            simulation.restart(1)
+            await simulation.advance(by: .seconds(15))
+            let node = try simulation.node(1)
+            try await node.control("r", .resume)
+            await simulation.advance(by: .seconds(5))
+            #expect(try await node.describe("r").info.status == .cancelled)
+            await Samples.expect(.wrongState) { try await node.control("r", .retry) }
+        }
+        #expect(effects.lines == ["charge", "refund"])
     }
 
     @Test("the grace period starts over after an interruption", arguments: ["outage", "restart", "hold"])

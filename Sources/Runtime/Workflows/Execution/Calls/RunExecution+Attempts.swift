@@ -26,8 +26,9 @@ extension RunExecution {
     private func repeatAttempts(
         at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (PendingCall.Reply, (any Error)?) {
-        let isOverdue = state.withLock { $0.scheduler.isInDoubtAfterTimeout(RecordKey(.step, step)) }
+        let isOverdue = isInDoubtAfterTimeout(step)
         try await untilWritten()
+        if recorded.hasTimeout || recorded.interruptedAt != 0 && cancel.isMade { markIfCleanup(step) }
         let tried = recorded.attempts[step]
         let first = Int(tried?.effort.attempt ?? 0) + 1
         if call.runs == .atMostOnce, hasBegun(attempt: first, at: step) {
@@ -52,13 +53,7 @@ extension RunExecution {
                 let late = WorkflowError(.stepTimedOut, "attempt \(attempt) came too late to begin")
                 stop = failure(late, StepEffort(attempt: UInt32(clamping: attempt)), nil)
             }
-            // A time limit counts from the first attempt of the first owner, so that beginning is recorded too.
-            // In strict mode, that record keeps changed code from passing over a step in doubt, or taking its key.
-            // Of an undo step, it keeps code without the error from going on.
-            // After a timeout, it keeps a run that has begun to clean up from being retried.
-            let isCleanup = call.undoCause != nil || recorded.hasTimeout && cancel.isMade
-            let isStartRecorded = call.policy?.timeLimit != nil || isStrict || isCleanup && followsRelease4
-            if stop == nil, call.runs == .atMostOnce || isStartRecorded && begunAt == nil {
+            if stop == nil, call.runs == .atMostOnce || begunAt == nil && recordsStart(of: call, scope) {
                 _ = try await proposeUncancellably(
                     .recordProgress(address, step, attempt: UInt32(clamping: attempt), value: []))
                 if call.undoCause != nil {
@@ -93,6 +88,32 @@ extension RunExecution {
                 (attempt, heart) = (attempt + 1, here)
             }
         }
+    }
+
+    private func recordsStart(of call: StepCall, _ scope: BranchScope) -> Bool {
+        // A time limit counts from the first attempt of the first owner.
+        // In strict mode, the record keeps changed code from passing over a step in doubt, or taking its key.
+        if call.policy?.timeLimit != nil || isStrict { return true }
+        // The record of cleanup keeps code without the error from continuing, and a timed-out run from being retried.
+        if call.undoCause != nil || scope.isShielded || recorded.hasTimeout && cancel.isMade { return followsRelease4 }
+        // A cancellation would take this step in doubt for an added one, and skip its undo.
+        return scope.compensation != nil && followsRelease4
+            && state.withLock { $0.unclaimed.hasExempt(after: $0.scheduler.position.ofWaits) }
+    }
+
+    private func isInDoubtAfterTimeout(_ step: StepKey) -> Bool {
+        // The replay has delivered the timeout already if an earlier owner has recorded it.
+        let hasFired = Task.isCancelled && followsRelease4 && recorded.begunAt(of: step) != nil
+        return state.withLock { $0.scheduler.isInDoubtAfterTimeout(RecordKey(.step, step), hasFired: hasFired) }
+    }
+
+    /// Marks cleanup that the end of a grace period could take for a hung step, or repeat while it cuts off another.
+    private func markIfCleanup(_ step: StepKey) {
+        guard followsRelease4, !listens(step) else { return }
+        let isAtRisk = state.withLock {
+            $0.scheduler.cancellation.runningSteps?.contains(step) ?? ($0.scheduler.calls.count > 1)
+        }
+        if isAtRisk { recordOnce(ReplayMarker(.shielded, RecordKey(.step, step))) }
     }
 
     /// Whether an earlier owner recorded the start of this attempt.

@@ -92,7 +92,7 @@ extension RunExecution {
         }
     }
 
-    private func recordOnce(_ marker: ReplayMarker) {
+    func recordOnce(_ marker: ReplayMarker) {
         guard recorded.steps[marker.key] == nil else { return }
         if state.withLock({ $0.markers.insert(marker).inserted }) { record(marker) }
     }

@@ -300,9 +300,9 @@ extension ReplayScheduler {
     }
 
     /// Whether a step runs again beside an expired timeout, which would abort it before its result can show an effect.
-    func isInDoubtAfterTimeout(_ step: RecordKey) -> Bool {
+    func isInDoubtAfterTimeout(_ step: RecordKey, hasFired: Bool) -> Bool {
         // No earlier owner has run a step that a deploy has added.
-        expiredTimeouts > 0 && !position.isAdded(step)
+        (expiredTimeouts > 0 || hasFired) && !position.isAdded(step)
             && calls[step].map { $0.traits.isInDoubt && $0.traits.hasGracePeriod } == true
     }
 
