@@ -162,6 +162,7 @@ final class LentBody: RemoteExecution {
         do {
             switch try await lend(execution) {
             case .rests(let until, _, let isDisturbed):
+                execution.noteStopInOrder()
                 _ = try await execution.propose(.lendRun(execution.address, to: nil))
                 if isDisturbed { execution.notePrematureEviction() }
                 if try await strandsMessage(until: until) {
