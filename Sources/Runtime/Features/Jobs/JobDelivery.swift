@@ -67,6 +67,10 @@ struct JobDelivery {
         // A list that this version cannot read is no reason to leave a job undelivered.
         var log = (try? step.lastProgress(as: DeliveryLog.self)) ?? DeliveryLog()
         log.begin(attempt: step.attempt)
+        // An update may have lowered the limit during the backoff.
+        if case let limit = order.attempts ?? JobRetries.attemptsDefault, log.tried >= limit {
+            throw dead("\(log.tried) attempts have failed, and the limit is now \(limit)", log, step)
+        }
         let codec = context.execution.environment.codec
         let id = JobID.job(context.workflowID) ?? context.workflowID
         let secrets: JobSecrets

@@ -40,17 +40,21 @@ extension WorkflowRouter {
     package func beginSchedule(
         _ state: ScheduleState, id: String, attributes: [String: String] = [:]
     ) async throws -> Bool {
-        // The state grows with queued firings and pauses, and is the input of each later execution.
-        let limit = engines.context.limits.inputBytesMax
-        if case let size = try JSONCoding.encode(state).count, size > max(limit / 2, limit - (128 << 10)) {
-            throw WorkflowError(
-                .inputTooLarge, "a schedule of \(size) bytes leaves no room for its state; use a smaller input")
-        }
+        try checkSize(ofSchedule: state)
         do {
             return try await !start(ScheduleWorkflow.workflow, id: id, input: state, attributes: attributes).started
                 .existed
         } catch let error as WorkflowError where error.code == .conflict {
             return false
+        }
+    }
+
+    /// The state grows with queued firings and pauses, and is the input of each later execution.
+    package func checkSize(ofSchedule value: some Encodable) throws {
+        let limit = engines.context.limits.inputBytesMax
+        if case let size = try JSONCoding.encode(value).count, size > max(limit / 2, limit - (128 << 10)) {
+            throw WorkflowError(
+                .inputTooLarge, "a schedule of \(size) bytes leaves no space for its state; use a smaller input")
         }
     }
 
@@ -119,6 +123,7 @@ extension WorkflowRouter {
         switch command {
         case .replace(let wanted):
             if let known = try? await schedule(name), known.schedule == wanted { return known }
+            try checkSize(ofSchedule: wanted)
         case .resume:
             try await naming(name) { id in
                 guard try await runStatus(id) == .paused else { return }

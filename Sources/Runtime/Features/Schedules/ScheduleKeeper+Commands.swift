@@ -13,10 +13,13 @@ extension ScheduleKeeper {
                 guard amendment.revision == state.revision else {
                     throw WorkflowError(.invalidInput, "the schedule has changed since it was read")
                 }
-                state.apply(amendment, at: Schedule.wholeSeconds(try await context.now()))
+                let now = Schedule.wholeSeconds(try await context.now())
+                if amendment.isRescheduled { try await countOverdueFirings(at: now) }
+                changeOverlap(to: amendment.schedule.overlap, at: now)
+                state.apply(amendment, at: now)
             case .command(.pause(let note)):
                 if isUpgraded, !state.isPaused { try await keepOverdueFirings() }
-                (state.isPaused, state.note) = (true, note)
+                (state.isPaused, state.note) = (true, isUpgraded ? note.cut(WorkflowLimits.reasonBytesMax) : note)
                 if isUpgraded { (state.holdsQueue, state.retryAt) = (true, nil) }
                 try await report(nil)
             // Both commands restart the timing, so repeating one would drop the overdue firings.
@@ -27,24 +30,7 @@ extension ScheduleKeeper {
                 let (known, now) = (state, try await context.now().nanoseconds)
                 state.endPause(at: try await context.step("resume") { _ in try known.dueTime(by: now) })
                 if state.holdsQueue == true { try await startQueued() }
-            case .command(.replace(let schedule)):
-                let now = Schedule.wholeSeconds(try await context.now())
-                try await check(schedule, now)
-                let mayBeOverdue = isUpgraded || state.pauses != nil
-                let hasSameTimes =
-                    schedule.everySeconds == state.schedule.everySeconds && schedule.cron == state.schedule.cron
-                    && schedule.timeZone == state.schedule.timeZone && schedule.until == state.schedule.until
-                if state.schedule.overlap == .allow, schedule.overlap != .allow {
-                    watch(state.recent.map(\.workflowID))
-                    if watchesRuns { state.hasUntrackedRuns = true }
-                }
-                state.schedule = schedule
-                if !mayBeOverdue || !hasSameTimes { (state.anchor, state.last, state.pauses) = (now, now, nil) }
-                if isUpgraded, !hasSameTimes, !state.queue.isEmpty {
-                    state.skipped += state.queue.count
-                    (state.queue, state.retryAt) = ([], nil)
-                    try await report(nil)
-                }
+            case .command(.replace(let schedule)): try await replace(with: schedule)
             case .command(.trigger):
                 if state.queue.isEmpty { state.holdsQueue = nil }
                 try await handle(try await context.now().nanoseconds)
@@ -58,6 +44,41 @@ extension ScheduleKeeper {
         // The caller may read the schedule as soon as the reply is recorded.
         published.set(state)
         try await request.reply(state.reply)
+    }
+
+    private mutating func replace(with schedule: Schedule) async throws {
+        let (old, now) = (state.schedule, Schedule.wholeSeconds(try await context.now()))
+        try await check(schedule, now)
+        let hasSameTimes =
+            (schedule.everySeconds, schedule.cron, schedule.timeZone) == (old.everySeconds, old.cron, old.timeZone)
+            && (isUpgraded || schedule.until == old.until)
+        changeOverlap(to: schedule.overlap, at: now)
+        if hasSameTimes, isUpgraded || state.pauses != nil { return state.adopt(schedule, at: now) }
+        try await countOverdueFirings(at: now)
+        (state.schedule, state.anchor, state.last, state.pauses) = (schedule, now, now, nil)
+        guard isUpgraded, !state.queue.isEmpty else { return }
+        state.skipped += state.queue.count
+        (state.queue, state.retryAt) = ([], nil)
+        try await report(nil)
+    }
+
+    private mutating func changeOverlap(to overlap: OverlapPolicy, at now: Int64) {
+        guard isUpgraded, overlap != state.schedule.overlap else { return }
+        if state.schedule.overlap == .allow {
+            watch(state.recent.map(\.workflowID))
+            state.hasUntrackedRuns = true
+        } else if overlap == .allow, !state.queue.isEmpty, state.holdsQueue != true {
+            // The queued firings would otherwise wait for a run that may hang.
+            state.retryAt = now
+        }
+    }
+
+    /// Counts the firings that new times drop. The count is recorded, because it depends on the node's time zones.
+    private mutating func countOverdueFirings(at now: Int64) async throws {
+        guard isUpgraded else { return }
+        let known = state
+        let count = try await context.step("overdue") { _ in try known.overdueCount(at: now) }
+        state.skipped += count
     }
 
     /// A schedule that waits for its time zone or catches up has firings from before the pause, which it still owes.
@@ -105,6 +126,7 @@ extension ScheduleKeeper {
         }
         if state.schedule.overlap == .allow, state.retryAt == nil {
             if state.queue.isEmpty { self.state.holdsQueue = nil }
+            if isUpgraded { self.state.lastBackfilled = firings.last ?? state.lastBackfilled }
             for firing in firings { try await handle(firing) }
         } else {
             try enqueue(backfilled: firings)

@@ -65,9 +65,7 @@ extension ScheduleKeeper {
         guard let running = state.running, !running.isToEnd else { return }
         state.running?.isToEnd = true
         do {
-            // A job has nothing to clean up, and lists know cancelled jobs as terminated runs.
-            let isJob = state.name.hasPrefix(InternalID.jobPrefix)
-            try await context.execution.closeChild(running.workflowID, by: isJob ? .terminate : .cancel)
+            try await context.execution.closeChild(running.workflowID, by: closePolicy)
         } catch let error as WorkflowError where error.code == .notFound {
             // It has ended, and was removed.
         }
@@ -97,12 +95,15 @@ extension ScheduleKeeper {
         case unavailableCluster
     }
 
-    var watchesRuns: Bool { isUpgraded && !state.name.hasPrefix(InternalID.jobPrefix) }
+    private var isJob: Bool { state.name.hasPrefix(InternalID.jobPrefix) }
+
+    /// A job has nothing to clean up, and lists know cancelled jobs as terminated runs.
+    private var closePolicy: ParentClosePolicy { isJob ? .terminate : .cancel }
 
     private var router: WorkflowRouter? { context.execution.environment.context.tools.get(RunningBulk.self)?.router }
 
     mutating func watch(_ ids: [String]) {
-        guard watchesRuns else { return }
+        guard isUpgraded, !isJob else { return }
         state.watched = Array(((state.watched ?? []) + ids).suffix(ScheduleState.recentMax))
     }
 
@@ -164,7 +165,7 @@ extension ScheduleKeeper {
             try await report("firings do not start while the earlier run '\(open)' is open")
             guard isQueued || state.schedule.overlap != .skip else { return try await skip(at: firing) }
             try await postpone(firing)
-            if state.schedule.overlap == .cancel { try await context.execution.closeChild(open) }
+            if state.schedule.overlap == .cancel { try await context.execution.closeChild(open, by: closePolicy) }
             return
         }
         let schedule = state.schedule
@@ -197,7 +198,7 @@ extension ScheduleKeeper {
         } catch let error as WorkflowError where error.code != .cancelled {
             // Started before, by a backfill, or not to be started: the next firing may be.
             state.skipped += 1
-            state.problem = error.description
+            if error.code != .conflict || firing > state.lastBackfilled ?? .min { state.problem = error.description }
             if error.code != .conflict { try await report(error.message) }
         }
     }

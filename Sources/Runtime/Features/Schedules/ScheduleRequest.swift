@@ -56,13 +56,16 @@ extension ScheduleState {
 
     /// - Parameter now: a whole second.
     package mutating func apply(_ amendment: ScheduleAmendment, at now: Int64) {
-        // An end that is moved must not bring back the firings since the old end.
-        if let until = schedule.until, until < now, amendment.schedule.until != until {
-            leaveOut(after: until, through: now)
-        }
-        schedule = amendment.schedule
+        adopt(amendment.schedule, at: now)
         if amendment.isRescheduled { begin(from: amendment.from, at: now) }
         revision = (revision ?? 0) + 1
+    }
+
+    /// Replaces the schedule, and keeps its rhythm.
+    mutating func adopt(_ new: Schedule, at now: Int64) {
+        // An end that is moved must not bring back the firings since the old end.
+        if let until = schedule.until, until < now, new.until != until { leaveOut(after: until, through: now) }
+        schedule = new
     }
 
     /// Earlier firings may be overdue, and stay so.

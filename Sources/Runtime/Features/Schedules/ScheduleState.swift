@@ -147,6 +147,17 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         return try schedule.next(after: last, anchor: anchor).map { $0 <= time } == true ? time : nil
     }
 
+    /// The number of firings that are due and have not fired. It is 0 without the time zone.
+    func overdueCount(at now: Int64) throws -> Int {
+        guard !schedule.lacksTimeZone else { return 0 }
+        var (time, count) = (last, 0)
+        for pause in (pauses ?? []) + (isPaused ? [] : [Pause(start: now, end: now)]) {
+            if time < pause.start { count += try schedule.count(after: time, through: pause.start, anchor: anchor) }
+            time = max(time, pause.end)
+        }
+        return count
+    }
+
     /// Keeps the firings up to `time` for after the resume.
     package mutating func beginPause(at time: Int64) {
         var known = pauses ?? []

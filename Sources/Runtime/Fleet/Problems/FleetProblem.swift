@@ -48,7 +48,8 @@ package struct FleetProblem: Hashable, Sendable {
     package var remedy: String {
         switch (cause ?? code, subject) {
         case (.runsPaused, "$job"): "These are jobs. Run 'flotilla job resume'."
-        case (.runsFailed, "$job"): "These are dead jobs. Fix their destination, then run 'flotilla job retry'."
+        case (.runsFailed, "$job"):
+            "If 'flotilla job list --status dead' still shows jobs, fix their destination and retry them."
         case (let code, _): code.remedy
         }
     }
@@ -93,7 +94,8 @@ extension FleetProblem.Code {
         case .timeZoneMissing: ("a-time-zone-is-missing", "Install tzdata on every node. No restart is needed.")
         case .queueWithoutWorkers: ("a-queue-has-no-workers", "Start a worker for the queue.")
         case .queueBlocked: ("a-workflow-queue-is-blocked", "Give it free slots with 'flotilla queue set'.")
-        case .scheduleFailing: ("a-schedule-is-failing", "Fix the cause, then run 'flotilla schedule backfill'.")
+        case .scheduleFailing:
+            ("a-schedule-is-failing", "Fix the cause, then run 'flotilla schedule backfill' or 'flotilla job trigger'.")
         case .serviceDegraded: ("a-service-is-degraded", "Add a node that can run it, or correct its blueprint.")
         case .runsParked:
             (

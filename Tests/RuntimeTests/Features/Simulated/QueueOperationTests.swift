@@ -341,6 +341,11 @@ struct QueueOperationTests {
                 #expect(isWhole)
             }
             #expect(try await node.schedules().map(\.isPaused) == [true])
+            var other = large
+            other.everySeconds = 600
+            #expect(try await node.router.changeSchedule("large", .replace(other)).schedule.everySeconds == 600)
+            let huge = Schedule("quick", everySeconds: 9, input: .string(String(repeating: "x", count: 4_150_000)))
+            await Samples.expect(.inputTooLarge) { _ = try await node.router.changeSchedule("large", .replace(huge)) }
         }
     }
 

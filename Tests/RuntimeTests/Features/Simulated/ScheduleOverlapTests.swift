@@ -127,4 +127,39 @@ struct ScheduleOverlapTests {
             #expect(try await node.schedule("s").fired == 9)
         }
     }
+
+    @Test("new times count the overdue firings as skipped")
+    func droppedOverdue() async throws {
+        try await Samples.run { simulation, node in
+            try await node.createSchedule("s", schedule("quick", every: 10, .allow))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(33))
+            #expect(try await node.changeSchedule("s", .replace(schedule("quick", every: 900, .allow))).skipped == 3)
+        }
+    }
+
+    @Test("allowing overlaps starts the firings that are queued behind a hung run")
+    func releasedQueue() async throws {
+        try await Samples.run { simulation, node in
+            try await node.createSchedule("s", schedule("held", every: 10, .queue))
+            await simulation.advance(by: .seconds(33))
+            _ = try await node.changeSchedule("s", .replace(schedule("held", every: 10, .allow)))
+            await simulation.advance(by: .seconds(2))
+            #expect(try await node.schedule("s").fired == 3)
+        }
+    }
+
+    @Test("moving only its end does not postpone a schedule")
+    func movedEnd() async throws {
+        try await Samples.run { simulation, node in
+            var wanted = schedule("quick", every: 10, .allow)
+            try await node.createSchedule("s", wanted)
+            for number: Int64 in 0..<4 {
+                await simulation.advance(by: .seconds(6))
+                wanted.until = (4_000_000_000 + number) * 1_000_000_000
+                _ = try await node.changeSchedule("s", .replace(wanted))
+            }
+            #expect(try await node.schedule("s").fired == 2)
+        }
+    }
 }

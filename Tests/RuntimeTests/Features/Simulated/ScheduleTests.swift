@@ -141,6 +141,7 @@ struct ScheduleTests {
             }
             let ids = try await runs(simulation, "quick", on: 1).map(\.workflowID)
             #expect(ids.count == 3 && ids.contains("hourly@2029-12-31T22:40:00Z"))
+            #expect(try await node.schedule("hourly").problem == nil)
             let tooMany = await #expect(throws: WorkflowError.self) {
                 try await node.changeSchedule("hourly", .backfill(from: 0, to: end))
             }

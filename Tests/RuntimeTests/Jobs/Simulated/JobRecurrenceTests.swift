@@ -226,4 +226,17 @@ struct JobRecurrenceTests {
             #expect(try await jobs.list(JobFilter(status: .open)).jobs.isEmpty)
         }
     }
+
+    @Test("a job that stops allowing overlaps waits for its open occurrence")
+    func stricterOverlap() async throws {
+        try await withReceivers(takes: .seconds(5)) { simulation, receivers in
+            let jobs = try simulation.node(1).jobs
+            try await jobs.create(Job(Self.url, .every(seconds: 9_000)), id: "r")
+            try await jobs.trigger("r")
+            try await jobs.update("r", .with { $0.overlap = .queue })
+            try await jobs.trigger("r")
+            await simulation.advance(by: .seconds(20))
+            #expect(receivers.arrivals.count == 2 && receivers.runningMax == 1)
+        }
+    }
 }

@@ -224,4 +224,20 @@ struct JobUpdateTests {
             #expect(try await errorCode { try await node.jobs.describe("r") } == .notFound)
         }
     }
+
+    @Test("a job whose limit is lowered to its attempts so far sends no further request")
+    func fewerAttempts() async throws {
+        try await withReceivers { simulation, receivers in
+            receivers.answer { _, _ in .status(503) }
+            let jobs = try simulation.node(1).jobs
+            try await jobs.create(Job(Self.url), id: "a")
+            await simulation.advance(by: .seconds(7))
+            try await jobs.update("a", .with { $0.attempts = 2 })
+            _ = try await simulation.until("a", is: .dead)
+            #expect(receivers.arrivals.count == 2)
+            try await jobs.retry("a")
+            await simulation.advance(by: .seconds(10))
+            #expect(receivers.arrivals.count == 4)
+        }
+    }
 }

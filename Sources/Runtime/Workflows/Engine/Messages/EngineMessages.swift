@@ -126,10 +126,14 @@ extension WorkflowEngine {
             }
         }
         guard number > 0 else { throw WorkflowError(.invalidInput, "a sender's messages are numbered from 1") }
+        // A change to a schedule or a recurring job contains its input.
+        let isChange =
+            box.kind == .update && [InternalID.schedulePrefix, InternalID.jobPrefix].contains { id.hasPrefix($0) }
+        let encoded = try messagePayload(value, allowing: isChange ? environment.limits.inputBytesMax : 0)
         return try await proposing(
             .send(
                 MessageOperation.Sending(
-                    workflowID: id, box: box, value: try messagePayload(value), sender: sender, number: number)))
+                    workflowID: id, box: box, value: encoded, sender: sender, number: number)))
     }
 
     private func proposing(_ operation: MessageOperation) async throws -> OperationResult {
@@ -145,8 +149,8 @@ extension WorkflowEngine {
         }
     }
 
-    private func messagePayload(_ value: [UInt8]) throws -> [UInt8] {
-        try payload(value, limit: WorkflowLimits.messageBytesMax, "the message")
+    private func messagePayload(_ value: [UInt8], allowing size: Int = 0) throws -> [UInt8] {
+        try payload(value, limit: max(size, WorkflowLimits.messageBytesMax), "the message")
     }
 }
 
