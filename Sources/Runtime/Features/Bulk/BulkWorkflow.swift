@@ -53,7 +53,7 @@ struct BulkState: Codable, Sendable {
     var isSerial: Bool?
     /// Whether a cancellation has yet to be announced to the children that it selects.
     var announces: Bool?
-    /// Whether the queued descendants of the selected runs have yet to be delayed.
+    /// Whether the pass has yet to delay the queued descendants of its runs. Nil if no run was queued.
     var delaysDescendants: Bool?
     /// How long a queued child waits for the end of its selected parent. Set from `FeatureLevel.release4` on.
     var childDelay: Duration?
@@ -152,7 +152,7 @@ private struct BulkRunner {
             state.cursor = try await context.step("delay", retry: Self.policy) { [self] _ in
                 try await delayDescendants(by: delay)
             }
-            if state.cursor == nil { state.delaysDescendants = nil }
+            if state.cursor == nil { state.delaysDescendants = false }
             return true
         }
         if state.announces == true {
@@ -252,6 +252,7 @@ private struct BulkRunner {
         if departures == state.departures, !isPartial { return true }
         state.departures = departures
         state.takesQueued? = true
+        state.delaysDescendants? = true
         state.pass += 1
         // Runs that refused still match, so the next pass counts them again.
         (state.counts.failed, state.counts.failures) = (0, [])

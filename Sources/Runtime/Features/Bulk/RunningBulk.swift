@@ -108,7 +108,8 @@ struct RunningBulk: RunningFeature, BulkCalls {
         if router.core.featureLevel.agreed >= FeatureLevel.release4 {
             if order.endsRuns {
                 state.childDelay = .seconds(300 + min(3 * total / max(1, min(500, request.rate)), 86_400))
-                if try await router.count(WorkflowFilter()).queued > 0 { state.delaysDescendants = true }
+                let all = try await router.count(WorkflowFilter())
+                if all.queued > 0 || !all.unavailable.isEmpty { state.delaysDescendants = true }
             }
             await arrangeForQueues(&state)
             if order.action == .cancel { state.announces = true }

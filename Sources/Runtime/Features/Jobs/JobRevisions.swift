@@ -95,7 +95,7 @@ extension WorkflowRouter {
             try ScheduleState.check(
                 schedule.checkable(replacing: old), from: order.from, at: Schedule.wholeSeconds(now))
         }
-        try checkSize(ofSchedule: schedule)
+        if schedule.input.canonicalBytes.count > old.input.canonicalBytes.count { try checkSize(ofSchedule: schedule) }
         let amendment = ScheduleAmendment(
             revision: known.revision, schedule: schedule, from: order.from, isRescheduled: isRescheduled)
         _ = try await self.update(

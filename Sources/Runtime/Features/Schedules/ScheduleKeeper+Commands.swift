@@ -62,7 +62,7 @@ extension ScheduleKeeper {
         try await report(nil)
     }
 
-    private mutating func changeOverlap(to overlap: OverlapPolicy, at now: Int64) {
+    private mutating func changeOverlap(to overlap: ScheduleOverlap, at now: Int64) {
         guard isUpgraded, overlap != state.schedule.overlap else { return }
         if state.schedule.overlap == .allow {
             watch(state.recent.map(\.workflowID))

@@ -56,7 +56,9 @@ package struct FleetServices: Sendable {
         }
         // Instances of a rejected or superseded version may still be ready.
         let trusted = release.former ?? (release.cause == .rollback ? release.revision : nil)
-        if case let proven = ready.filter({ $0.revision == trusted }), !proven.isEmpty { return proven }
+        let numbers = Set(ready.map(\.number))
+        let proven = ready.filter { $0.revision == trusted && $0.relieved.map(numbers.contains) != true }
+        if !proven.isEmpty { return proven }
         let old = ready.filter { $0.revision != release.revision }
         return old.isEmpty ? ready : old
     }

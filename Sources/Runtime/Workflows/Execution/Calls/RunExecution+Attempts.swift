@@ -26,7 +26,7 @@ extension RunExecution {
     private func repeatAttempts(
         at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (PendingCall.Reply, (any Error)?) {
-        let isOverdue = isInDoubtAfterTimeout(step)
+        let isOverdue = isInDoubtAfterTimeout(step, scope)
         try await untilWritten()
         if recorded.hasTimeout || recorded.interruptedAt != 0 && cancel.isMade { markIfCleanup(step) }
         let tried = recorded.attempts[step]
@@ -101,9 +101,10 @@ extension RunExecution {
             && state.withLock { $0.unclaimed.hasExempt(after: $0.scheduler.position.ofWaits) }
     }
 
-    private func isInDoubtAfterTimeout(_ step: StepKey) -> Bool {
+    private func isInDoubtAfterTimeout(_ step: StepKey, _ scope: BranchScope) -> Bool {
         // The replay has delivered the timeout already if an earlier owner has recorded it.
-        let hasFired = Task.isCancelled && followsRelease4 && recorded.begunAt(of: step) != nil
+        let hasFired =
+            Task.isCancelled && !scope.timeouts.isEmpty && followsRelease4 && recorded.begunAt(of: step) != nil
         return state.withLock { $0.scheduler.isInDoubtAfterTimeout(RecordKey(.step, step), hasFired: hasFired) }
     }
 
