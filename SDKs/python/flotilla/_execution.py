@@ -432,12 +432,13 @@ class Execution(WorkflowLoop):
         """Runs the code of a scope in a task of its own, and reports its end."""
         branch = self._scopes[number] = self.create_task(coroutine, context=context)
         branch.cause = call.cause
-        branch.scope, branch.has_heard, branch.is_scope = Scope(number, call.branch.scope), has_heard, True
+        branch.scope, branch.has_heard, branch.caller = Scope(number, call.branch.scope), has_heard, call.branch
         branch.add_done_callback(functools.partial(self._scope_ended, branch.scope))
         return branch
 
     def _scope_ended(self, scope: Scope, branch: Branch) -> None:
         self._scopes.pop(scope.number, None)
+        branch.caller = None
         self.leave(scope, outcome_of(branch))
 
     def leave(self, scope: Scope, problem: BaseException | None, is_revised: bool = True) -> None:
@@ -515,7 +516,7 @@ class Execution(WorkflowLoop):
         if self._leftovers:
             self._leftovers.discard(ended)
         if not self._leftovers:
-            leftovers = [branch for branch in self.branches.values() if not branch.is_scope]
+            leftovers = [branch for branch in self.branches.values() if branch.caller is None]
             self._leftovers = set(leftovers)
             for branch in leftovers:
                 self.cancel_leftover(branch)

@@ -97,6 +97,11 @@ def _failure_of_group(caller: types.FrameType | None, branch: "Branch") -> BaseE
     return caller.f_locals.get("exc") if caller else None
 
 
+def _is_interrupting_body(group: object) -> bool:
+    """Whether this is a `TaskGroup` that has cancelled its tasks, and whose body is still running."""
+    return getattr(group, "_aborting", False) and not getattr(group, "_exiting", False)
+
+
 def _is_run_cancelled(problem: object) -> bool:
     if isinstance(problem, BaseExceptionGroup):
         return problem.subgroup(RunCancelled) is not None
@@ -125,8 +130,8 @@ class Branch(asyncio.Task[Any]):
     #: The task that has passed this one to `asyncio.wait`, while it waits.
     _silent_watcher: "Branch | None" = None
     _missed: BaseException | None = None
-    #: The engine started this task for a scope, and decides when to cancel it.
-    is_scope = False
+    #: The task whose call has this one as a scope. The engine then decides when to cancel it.
+    caller: "Branch | None" = None
     _reason: tuple[object, ...] = ()
     #: The failed call that this task cleans up after, and the last one that it has handled.
     unwinding = handled = 0
@@ -152,7 +157,8 @@ class Branch(asyncio.Task[Any]):
             self.is_in_failed_group = True
             loop.note_siblings(problem, [self])
             if _is_run_cancelled(problem):
-                return self.cancel_after_cleanup()
+                caller = sys._getframe(1)
+                return self.cancel_after_cleanup(None if caller.f_code.co_name == "_abort" else caller.f_locals["self"])
         self.was_cancelled = self.was_cancelled or not self.done()
         if self.done() and not self.was_cancelled and self.has_heard and _is_run_cancelled(self._exception):
             # The run's cancellation has ended it first, and its canceller is likely to drop that exception.
@@ -162,11 +168,16 @@ class Branch(asyncio.Task[Any]):
         self._reason = () if msg is None else (msg,)
         return super().cancel(msg)
 
-    def cancel_after_cleanup(self) -> bool:
-        """Cancels the task because another has ended. All tasks get the run's cancellation, and each may clean up."""
-        if self.done() or not self._is_cleaning_up():
+    def cancel_after_cleanup(self, group: object = None) -> bool:
+        """Cancels the task because another has ended. All tasks get the run's cancellation, and each may clean up.
+
+        If a `TaskGroup` is given, the cancellation is only for its body.
+        """
+        loop = cast(WorkflowLoop, self.get_loop())
+        if self.done() or not (loop.has_heard or self._is_cleaning_up()):
             return self.cancel()
-        cast(WorkflowLoop, self.get_loop()).cleaning.append(self)
+        # The run's cancellation may still be on its way to a handler, so the loop decides when it is idle.
+        loop.cleaning.append((self, group))
         return True
 
     def _is_cleaning_up(self) -> bool:
@@ -310,7 +321,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         #: Whether a reply has told any task that the run is cancelled.
         self.has_heard = False
         #: The tasks that are to be cancelled when their cleanup has ended.
-        self.cleaning: list[Branch] = []
+        self.cleaning: list[tuple[Branch, object]] = []
         self.is_in_turn = False
         #: A task waits for a reply that must come before any other code runs.
         self.is_held = False
@@ -445,14 +456,31 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         """Whether a cancelled task needs another turn to end. anyio spins until it has, so this turn must not wait."""
         return False
 
+    def _cancel_cleaned_tasks(self) -> None:
+        waiting, self.cleaning = self.cleaning, []
+        # A cancellation would spread from a task to those that it waits for.
+        spared = {branch for branch in self.branches.values() if not branch.done() and branch._is_cleaning_up()}
+        left = list(spared)
+        while left:
+            branch = left.pop()
+            for callback, watcher in (*branch._watchers, (None, branch.caller or branch)):
+                if watcher not in spared and not _is_interrupting_body(getattr(callback, "__self__", None)):
+                    spared.add(watcher)
+                    left.append(watcher)
+        for branch, group in waiting:
+            if group is not None and not _is_interrupting_body(group):
+                continue
+            if branch in spared:
+                self.cleaning.append((branch, group))
+            else:
+                branch.cancel()
+
     def drain(self) -> bool:
         """Runs callbacks until every task waits or the loop is held. Returns false if that does not happen."""
         ready = self._ready
         for rounds in range(_ROUNDS_MAX):
             if not ready and self.cleaning:
-                waiting, self.cleaning = self.cleaning, []
-                for branch in waiting:
-                    branch.cancel_after_cleanup()
+                self._cancel_cleaned_tasks()
             if not ready or (rounds % 1_000 == 999 and self.awaits_cancellation()):
                 return True
             for _ in range(len(ready)):

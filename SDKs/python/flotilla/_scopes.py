@@ -111,7 +111,7 @@ def _tasks_in(scope: Scope, execution: Execution) -> list[Branch]:
     return [
         task
         for task in execution.branches.values()
-        if scope.contains(task.scope) and not task.is_scope and task is not own
+        if scope.contains(task.scope) and task.caller is None and task is not own
     ]
 
 
