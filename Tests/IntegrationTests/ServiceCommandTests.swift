@@ -43,6 +43,21 @@ struct ServiceCommandTests {
         }
     }
 
+    @Test("a program that exits is rolled back although its child outlives the watch")
+    func lingeringChild() async throws {
+        func file(_ script: String) -> String {
+            """
+            {"services": {"a": {"command": ["sh", "-c", "\(script)"], "release": {"watch": "3s"}, "timeouts": {"stop": "4s"}}}}
+            """
+        }
+        let files = ["good.json": file("sleep 200"), "bad.json": file("trap '' TERM; sleep 200 & exit 1")]
+        try await CommandDesk.with("lingering", nodeArguments: ["--programs"], files: files) { desk in
+            try await desk.flotilla("service", "apply", "\(desk.directory)/good.json", "--wait")
+            let outcome = try await desk.run(["service", "apply", "\(desk.directory)/bad.json", "--wait"])
+            #expect(outcome.code == .exited(1) && "\(outcome)".contains("it exited with 1"), "\(outcome)")
+        }
+    }
+
     private static let web = """
         import http.server, os, sys
         class Handler(http.server.BaseHTTPRequestHandler):

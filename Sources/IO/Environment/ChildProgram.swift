@@ -48,7 +48,8 @@ package enum ChildProgram {
             limits: limits, measureInterval: .milliseconds(50), grace: { grace }, directory: directory, linger: linger)
         let end = try await ProgramSupervisor.with(policy) { supervisor in
             var (output, errors) = ([UInt8](), [UInt8]())
-            var end = try supervisor.run(words, environment: environment, input: input, started: {}) { stream, bytes in
+            var end = try supervisor.run(words, environment: environment, input: input, started: {}, exited: { _ in }) {
+                stream, bytes in
                 if stream == .output { output += bytes } else { errors = (errors + bytes).suffix(errorBytesMax) }
             }
             // A process that never ends is more likely a monitor than a filter, and would spoil the result.

@@ -11,13 +11,16 @@ package enum SupervisedProgram {
     ///   - memory: the bytes that the program and its descendants may use together.
     ///   - grace: the time from SIGTERM to SIGKILL. It is read repeatedly, and may shrink.
     ///   - started: called once the program runs.
+    ///   - exited: called if it exits by itself, before its descendants have been stopped.
     ///   - output: takes the lines. The program blocks while this function does.
     /// - Returns: its exit status, or the signal that killed it.
     /// - Throws: `ChildProgramError` if it cannot be started, exceeds its memory, or outlives its lease.
     package static func run(
         _ words: [String], environment: [String: String?] = [:], directory: String? = nil, memory: Int? = nil,
         lease: ProgramLease? = nil, grace: @escaping @Sendable () -> Duration,
-        started: @escaping @Sendable () -> Void = {}, output: @escaping @Sendable (_ line: String) -> Void
+        started: @escaping @Sendable () -> Void = {},
+        exited: @escaping @Sendable (_ status: Int32?, _ signal: Int32?) -> Void = { _, _ in },
+        output: @escaping @Sendable (_ line: String) -> Void
     ) async throws -> (status: Int32?, signal: Int32?) {
         var limits = ChildProgram.Limits()
         (limits.memory, limits.output) = (memory, .max)
@@ -29,7 +32,9 @@ package enum SupervisedProgram {
                 lines.finish(output)
                 errorLines.finish(output)
             }
-            return try supervisor.run(words, environment: environment, input: [], started: started) { stream, bytes in
+            return try supervisor.run(
+                words, environment: environment, input: [], started: started, exited: { exited($0.status, $0.signal) }
+            ) { stream, bytes in
                 if stream == .output { lines.add(bytes, output) } else { errorLines.add(bytes, output) }
             }
         }

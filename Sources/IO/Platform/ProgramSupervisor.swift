@@ -51,7 +51,7 @@ final class ProgramSupervisor: Sendable {
     /// - Throws: `ChildProgramError` if it cannot be started, and `CancellationError` if it was stopped before that.
     func run(
         _ words: [String], environment: [String: String?], input: [UInt8], started: () -> Void,
-        output: (Terminal.Stream, ArraySlice<UInt8>) -> Void
+        exited: (ChildProgram.End) -> Void, output: (Terminal.Stream, ArraySlice<UInt8>) -> Void
     ) throws -> ChildProgram.End {
         var pipes = ProgramPipes(input: input)
         try pipes.open()
@@ -90,6 +90,7 @@ final class ProgramSupervisor: Sendable {
                     (hasExited, bytesAtExit, exitedAt, orderAt) = (true, outputBytes, .now, .now)
                     let signal = report.value & 0x7F
                     (end.status, end.signal) = signal == 0 ? (report.value >> 8 & 0xFF, nil) : (nil, signal)
+                    if end.limit == nil, !state.withLock({ $0.mustStop }) { exited(end) }
                 } else {
                     (isStopping, orderAt) = (true, .now)
                     // At a deadline, the guardian's signal may have closed the output before this report is read.

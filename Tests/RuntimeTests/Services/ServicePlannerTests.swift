@@ -213,6 +213,21 @@ struct ServicePlannerTests {
         #expect(world.state.services.blueprint(named: "default")?["a"] == spec, "it says what is described")
     }
 
+    @Test("a service that has outgrown the fleet shrinks when its load drops")
+    func outgrown() throws {
+        var world = try World(nodes: 3)
+        var spec = ServiceSpec(name: "a", version: 1, instances: 2)
+        (spec.instancesMost, spec.placement.apart) = (5, ["a"])
+        try world.want(spec)
+        for (load, size) in [(1.0, 3), (0.0, 2)] {
+            for _ in 0..<18 {
+                for instance in world.ready("a") { world.outcomes[instance.number] = ServiceOutcome(load: load) }
+                try world.pass()
+            }
+            #expect(world.ready("a").count == size)
+        }
+    }
+
     @Test("pauses go by the leader's own clock, however far the group's time is ahead")
     func clocks() throws {
         var world = try World(nodes: 2)

@@ -565,4 +565,22 @@ struct ServiceReleaseTests {
         let services = world.state.services
         #expect(services.endpoints(of: "a").map { services.spec(of: $0)?.version } == [1, 1])
     }
+
+    @Test("an instance keeps its failures while its node stops a hung start")
+    func slowStop() throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        var hung = spec(1, 1)
+        hung.timeouts.stop = .seconds(300)
+        try world.want(hung)
+        try world.plan()
+        let number = try #require(world.state.services.instances.first).number
+        try world.apply([
+            .changeServices(.report(instance: number, phase: .starting, address: nil, starts: 1, reason: "late"))
+        ])
+        for phase in [ServiceInstance.Phase.starting, .stopping] {
+            world.now += 300_000_000_000
+            try world.plan()
+            #expect(world.state.services[number]?.phase == phase)
+        }
+    }
 }

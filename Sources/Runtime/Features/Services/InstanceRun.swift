@@ -156,12 +156,16 @@ final class InstanceRun: Sendable {
         let readySince = Lock<MonotonicTime?>(nil)
         let failedAt = Lock<MonotonicTime?>(nil)
         let context = context { [self] address in
-            readySince.withLock { $0 = $0 ?? loop.now }
             isReady.fulfill(true)
-            state.withLock { $0.isFound = address != nil }
-            report(.ready, at: address, starts: starts)
+            // The lock orders the reports of a program that exits at once.
+            failedAt.withLock { failedAt in
+                guard failedAt == nil else { return }
+                readySince.withLock { $0 = $0 ?? loop.now }
+                state.withLock { $0.isFound = address != nil }
+                report(.ready, at: address, starts: starts)
+            }
         } didFail: { [self] reason in
-            failedAt.withLock { $0 = loop.now }
+            failedAt.withLock { $0 = $0 ?? loop.now }
             report(.starting, starts: starts, reason)
         }
         defer {

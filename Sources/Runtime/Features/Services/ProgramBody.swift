@@ -29,10 +29,11 @@ package struct ProgramBody: Sendable {
                     words, environment: environment(service, port), directory: program.directory,
                     memory: memory == 0 ? nil : Int(clamping: memory), lease: service.start.lease,
                     grace: { service.start.graceNow }, started: { hasStarted.fulfill(()) },
+                    // Its descendants may take the whole stop timeout, and it must not count as ready meanwhile.
+                    exited: { service.start.didFail(Self.reason(status: $0, signal: $1)) },
                     output: { line in service.logger.info(line) })
                 try Task.checkCancellation()
-                throw ServiceFailure(
-                    end.signal.map { "it was killed by signal \($0)" } ?? "it exited with \(end.status ?? 0)")
+                throw ServiceFailure(Self.reason(status: end.status, signal: end.signal))
             }
             group.addTask {
                 try await hasStarted.wait()
@@ -41,6 +42,10 @@ package struct ProgramBody: Sendable {
             // The first one ends only by an error.
             while try await group.next() != nil {}
         }
+    }
+
+    private static func reason(status: Int32?, signal: Int32?) -> String {
+        signal.map { "it was killed by signal \($0)" } ?? "it exited with \(status ?? 0)"
     }
 
     private func fill(_ text: String, _ port: UInt16) -> String { text.replacing("{port}", with: "\(port)") }

@@ -24,12 +24,18 @@ extension ServicePlanner {
         let ready = draft.instances(of: spec.name).filter { $0.phase == .ready }
         let loads = ready.compactMap { observation.outcomes[$0.number]?.load }
         // Those that have not said anything yet may be all that was lacking.
-        guard !loads.isEmpty, loads.count == release.wanted.instances, ready.count == loads.count else { return false }
+        guard !loads.isEmpty, ready.count == loads.count else { return false }
         let work = loads.reduce(0) { $0 + min(max($1, 0), 1) }
         let load = work / Double(loads.count)
+        if loads.count != release.wanted.instances {
+            // A service that has outgrown the fleet can still shrink.
+            guard loads.count < release.wanted.instances, load < Self.busy.lower,
+                draft.instances(of: spec.name).count == ready.count, board.place(for: release.wanted) == nil
+            else { return false }
+        }
         guard load > Self.busy.upper || load < Self.busy.lower else { return false }
         let size = min(max(Int((work / Self.busy.middle).rounded(.up)), spec.instances), most)
-        guard size != loads.count else { return false }
+        guard size != release.wanted.instances else { return false }
         let percent = Int((load * 100).rounded())
         return emit(
             .resize(service: spec.name, instances: size, reason: "\(loads.count) instances were busy for \(percent) %"))

@@ -209,9 +209,9 @@ package struct ServicePlanner {
 
     private func misplacement(_ instance: ServiceInstance, _ spec: ServiceSpec) -> String? {
         if nodes[instance.node]?.isDraining ?? false { return "\(instance.node) is drained" }
-        if instance.phase == .starting,
-            age(of: instance) > (spec.timeouts.start + Self.patience).clampedNanoseconds
-        {
+        // A failed start is stopped before the next one. A replacement would forget its failures.
+        let limit = spec.timeouts.start + Self.patience + (instance.starts > 0 ? spec.timeouts.stop : .zero)
+        if instance.phase == .starting, age(of: instance) > limit.clampedNanoseconds {
             return "\(instance.node) has not started it in time"
         }
         return switch board.objection(to: instance, spec) {
