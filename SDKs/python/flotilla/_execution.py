@@ -325,9 +325,9 @@ class Execution(WorkflowLoop):
 
     def waits_in_cleanup(self, branch: Branch) -> bool:
         # The end of a task group alone does not count, because it may wait for tasks that need this cancellation.
-        if not _cleanup.is_waiting(branch) and not _cleanup.is_waiting(branch.cleans_for):
+        if not branch.is_in_call and not branch.helpers:
             return False
-        return branch.is_in_call or any(each.cleans_for is branch for each in self.branches.values())
+        return _cleanup.is_waiting(branch) or _cleanup.is_waiting(branch.cleans_for)
 
     def cause_of_calls(self, branch: Branch) -> Exception | None:
         if not self.is_replaying or self._is_silent:

@@ -102,6 +102,12 @@ def _is_interrupting_body(group: object) -> bool:
     return getattr(group, "_aborting", False) and not getattr(group, "_exiting", False)
 
 
+def _refuse_task(coro: Any, **_: object) -> NoReturn:
+    """Replaces `create_task` of a group that the run's cancellation has ended, whose `RuntimeError` fails a run."""
+    coro.close()
+    raise RunCancelled("the workflow was cancelled; clean up and rethrow this error")
+
+
 def _is_run_cancelled(problem: object) -> bool:
     if isinstance(problem, BaseExceptionGroup):
         return problem.subgroup(RunCancelled) is not None
@@ -126,6 +132,8 @@ class Branch(asyncio.Task[Any]):
     cause: Exception | None = None
     #: The task whose cleanup code has started this one, directly or not.
     cleans_for: "Branch | None" = None
+    #: How many tasks have this one as their `cleans_for`.
+    helpers = 0
     was_cancelled = False
     #: The task that has passed this one to `asyncio.wait`, while it waits.
     _silent_watcher: "Branch | None" = None
@@ -136,6 +144,8 @@ class Branch(asyncio.Task[Any]):
     #: The failed call that this task cleans up after, and the last one that it has handled.
     unwinding = handled = 0
     is_in_failed_group = False
+    #: The `TaskGroup` whose cancellation of its body, this task, has been delayed.
+    failed_group: object = None
 
     def __init__(self, coroutine: Any, loop: "WorkflowLoop", name: str | None, context: Context | None) -> None:
         self._watchers: list[tuple[object, Branch]] = []
@@ -158,6 +168,7 @@ class Branch(asyncio.Task[Any]):
             loop.note_siblings(problem, [self])
             if _is_run_cancelled(problem):
                 caller = sys._getframe(1)
+                caller.f_locals["self"].create_task = _refuse_task
                 return self.cancel_after_cleanup(None if caller.f_code.co_name == "_abort" else caller.f_locals["self"])
         self.was_cancelled = self.was_cancelled or not self.done()
         if self.done() and not self.was_cancelled and self.has_heard and _is_run_cancelled(self._exception):
@@ -176,6 +187,8 @@ class Branch(asyncio.Task[Any]):
         loop = cast(WorkflowLoop, self.get_loop())
         if self.done() or not (loop.has_heard or self._is_cleaning_up()):
             return self.cancel()
+        if group is not None and not _is_interrupting_body(self.failed_group):
+            self.failed_group = group
         # The run's cancellation may still be on its way to a handler, so the loop decides when it is idle.
         loop.cleaning.append((self, group))
         return True
@@ -366,6 +379,10 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         """A running task that handles the run's cancellation has heard of it, whichever way it came."""
         if self.has_heard and _is_run_cancelled(sys.exception()):
             branch.has_heard = True
+        elif _is_interrupting_body(branch.failed_group) and sys.exception() is None:
+            # Only its group has heard, so its next call is no cleanup.
+            if branch.cleaner is None and branch.cleans_for is None and not self.is_in_cleanup():
+                branch.has_heard = False
 
     def is_in_cleanup(self) -> bool:
         """Whether the running task is in cleanup code."""
@@ -420,6 +437,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             branch.cleaner = parent if _is_run_cancelled(sys.exception()) else parent.cleaner
             branch.cause = self.cause_of_calls(parent)
             branch.cleans_for = parent.cleans_for or (parent if self.is_in_cleanup() else None)
+            if branch.cleans_for is not None:
+                branch.cleans_for.helpers += 1
         self.branches[branch.number] = branch
         # Not `asyncio.Task`, which nest_asyncio replaces.
         super(Branch, branch).add_done_callback(self.branch_ended)
@@ -428,6 +447,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
     def branch_ended(self, branch: Branch) -> None:
         """Runs before any other callback of a finished task."""
         del self.branches[branch.number]
+        if branch.cleans_for is not None:
+            branch.cleans_for.helpers -= 1
         branch.pass_on_hearing()
         if self.is_replaying and not branch.cancelled():
             # If nothing retrieves its exception, the first execution has already logged that.

@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 import flotilla
-from support import node_with, until
+from support import node_with, until, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -109,3 +109,33 @@ async def test_a_handler_of_the_cancellation_runs_to_its_end_under_any_two_joine
         ends = await asyncio.gather(*(run.result() for run in runs), return_exceptions=True)
     assert {each: effects[each] for each in ids if effects[each] != ["charge", "refund", "release"]} == {}
     assert [each for each, end in zip(ids, ends, strict=True) if not isinstance(end, flotilla.RunCancelled)] == []
+
+
+@flotilla.workflow
+async def continuing(action: str) -> None:
+    async def pay():
+        try:
+            await idle()
+        finally:
+            await effect(action, "refund")
+
+    if action == "next":
+        return
+    async with asyncio.TaskGroup() as outer:
+        first = outer.create_task(idle())
+        async with asyncio.TaskGroup() as inner:
+            inner.create_task(pay())
+            await asyncio.wait([first])
+            if action == "continue":
+                await flotilla.continue_as_new("next")
+            await (outer.create_task(effect(action, "ship")) if action == "task" else effect(action, "ship"))
+
+
+@pytest.mark.parametrize("action", ["step", "task", "continue"])
+async def test_the_body_of_a_cancelled_group_starts_nothing_while_its_tasks_clean_up(action: str) -> None:
+    async with node_with(continuing) as node:
+        await until_waiting(run := await node.start(continuing, action), 2)
+        await run.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+    assert effects[action] == ["refund"]
