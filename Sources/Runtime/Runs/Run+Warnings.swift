@@ -21,9 +21,10 @@ extension Run {
         return warnings
     }
 
-    /// A cancelled run interrupts a step that outlasts its grace period beside a cancelled branch.
+    /// A step that is interrupted beside a cancelled or failed branch registers no undo.
     private var interruptionWarnings: [String] {
-        guard let cancelledAt = steps[.endRequest]?.recordedAt else { return [] }
+        let hasCompensated = status == .failed && retryPlan?.isCompensated == true
+        guard let cancelledAt = hasCompensated ? Int64.min : steps[.endRequest]?.recordedAt else { return [] }
         let interrupted = attempts.sorted().filter { _, failed in
             failed.failedAt > cancelledAt && failed.effort.duration > 0
                 && failed.failure.type == WorkflowFailure.cancelledStep.type

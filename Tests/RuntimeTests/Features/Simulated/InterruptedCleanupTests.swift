@@ -230,6 +230,39 @@ struct InterruptedCleanupTests {
         #expect(effects.lines == ["charge", "refund"])
     }
 
+    @Test("a step that a hold has cut off gets the grace period beside a failed branch", arguments: [2, 900])
+    func failedSibling(seconds: Int) async throws {
+        let delay = Lock(900)
+        let order = Workflow<Int, Int>("order", version: 1) { [effects] _, context in
+            try await context.compensating { scope in
+                scope.undo("release") { _ in effects.add("release") }
+                _ = try await context.map([true, false]) { charges in
+                    guard charges else {
+                        _ = try await context.child(Samples.held, id: "c", input: 0).result()
+                        return
+                    }
+                    try await context.step("charge") { try await $0.clock.sleep(for: .seconds(delay.withLock { $0 })) }
+                    scope.undo("refund") { _ in effects.add("refund") }
+                }.get()
+            }
+            return 0
+        }
+        try await simulate([order, Samples.held]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "r", input: 0)
+            await simulation.advance(by: .seconds(3))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(15))
+            try await node.control("c", .terminate)
+            delay.withLock { $0 = seconds }
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(12))
+            let run = try await node.describe("r")
+            #expect(run.info.status == .failed && (run.warnings ?? []).count == (seconds == 2 ? 0 : 1))
+        }
+        #expect(effects.lines == (seconds == 2 ? ["refund", "release"] : ["release"]))
+    }
+
     @Test("the grace period starts over after an interruption", arguments: ["outage", "restart", "hold"])
     func renewed(interruption: String) async throws {
         let payment = payment { try await $0.clock.sleep(for: .seconds(25)) }

@@ -165,14 +165,16 @@ extension RunExecution {
     }
 
     /// Runs an attempt of a saga's step. In a cancelled run, the first branch that ends cancels the others. Their running
-    /// steps get the grace period first, because an interrupted step registers no undo.
+    /// steps get the grace period first, because an interrupted step registers no undo. So does a step that was cut off.
     /// - Parameter end: no cancellation reaches the step before this time.
     private func sparing<Value>(
         _ step: StepKey, until end: MonotonicTime? = nil, _ attempt: () async -> Result<Value, any Error>
     ) async -> Result<Value, any Error> {
         do {
             return try await inTask(on: executor, attempt) { [self] task in
-                let wasRunning = state.withLock { $0.scheduler.cancellation.runningSteps?.contains(step) == true }
+                let wasRunning =
+                    state.withLock { $0.scheduler.cancellation.runningSteps?.contains(step) == true }
+                    || end == nil && !isOver && wasCutOff(step)
                 let (loop, grace) = (environment.loop, environment.limits.stepGracePeriod)
                 guard wasRunning || end != nil && !isOver else { return task.cancel() }
                 // A step that keeps retrying has had the grace period of the cancellation around all its attempts.
@@ -182,6 +184,13 @@ extension RunExecution {
         } catch {
             return .failure(error)
         }
+    }
+
+    /// Whether an earlier owner has begun the step. It may have had its effect before any branch failed.
+    private func wasCutOff(_ step: StepKey) -> Bool {
+        let traits = state.withLock { $0.scheduler.calls[RecordKey(.step, step)]?.traits }
+        return followsRelease4 && recorded.begunAt(of: step) != nil
+            && traits.map { $0.isInDoubt && $0.hasGracePeriod } == true
     }
 
     /// Whether the cancellation of the run concerns the step. It does not if the step is cleanup.
