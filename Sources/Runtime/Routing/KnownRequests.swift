@@ -55,6 +55,7 @@ package struct KnownRequests: Sendable {
         known.add(CompleteAwakeable.self)
         known.add(BeatAwakeable.self)
         known.add(InspectGroups.self)
+        known.add(AnnounceStop.self)
         known.add(InspectNode.self)
         known.add(InspectMachine.self)
         known.add(ListPeers.self)

@@ -99,6 +99,12 @@ package struct BulkOrder: Codable, Sendable {
     /// Whether it frees the slots of runs, which would start the queued ones.
     package var endsRuns: Bool { action == .cancel || action == .terminate }
 
+    /// Whether the type is that of a durable object, which the filter would end without naming it.
+    package func sparesObject(ofType type: String) -> Bool {
+        let prefix = ObjectNames.typePrefix
+        return endsRuns && type.hasPrefix(prefix) && filter.type == nil && filter.idPrefix?.hasPrefix(prefix) != true
+    }
+
     /// Whether it puts runs back into their queues, where the first one gets a free slot.
     package var requeuesRuns: Bool { target == nil && (action == .resume || action == .retry) }
 

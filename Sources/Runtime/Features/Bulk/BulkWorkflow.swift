@@ -197,17 +197,14 @@ private struct BulkRunner {
         var (ids, next) = (state.ids ?? [], String?.none)
         if state.ids == nil {
             let page = try await router.list(state.order.filter, after: state.cursor, limit: BulkRequest.idsMax)
-            (ids, next) = (page.runs.filter { !$0.isQueued && !isSparedObject($0) }.map(\.workflowID), page.next)
+            (ids, next) = (
+                page.runs.filter { !$0.isQueued && !state.order.sparesObject(ofType: $0.type) }.map(\.workflowID),
+                page.next
+            )
         }
         let missed = try await router.delayDescendants(of: ids, state.order, by: delay)
         if missed > 0 { context.logger.warning("could not reach \(missed) runs, so queued children may start") }
         return next
-    }
-
-    private func isSparedObject(_ run: WorkflowInfo) -> Bool {
-        let (filter, prefix) = (state.order.filter, ObjectNames.typePrefix)
-        return state.order.endsRuns && run.type.hasPrefix(prefix) && filter.type == nil
-            && filter.idPrefix?.hasPrefix(prefix) != true
     }
 
     /// No order of cancellations is safe by itself: a parent's end terminates its children, and a child's end can make its
@@ -266,6 +263,7 @@ private struct BulkRunner {
         let router = try router
         let size = min(Self.batchMax, state.rate)
         var batch = Batch(targets: [], listedAt: router.core.loop.wallNow.nanoseconds, token: step.fencingToken)
+        await router.announceStop(state.order, ids: state.ids)
         if let ids = state.ids {
             batch.targets = ids.prefix(size).enumerated().map {
                 Target(id: $1, isEarly: $0 < state.delayedIDs ?? 0 ? true : nil)
@@ -294,7 +292,7 @@ private struct BulkRunner {
                     checksAncestors: checksAncestors && $0.parent != nil ? true : nil,
                     follows: follows ? $0.parent : nil,
                     isEarly: follows && mayMissParents ? true : nil,
-                    isObject: isSparedObject($0) ? true : nil)
+                    isObject: state.order.sparesObject(ofType: $0.type) ? true : nil)
             }
             (batch.next, batch.isPartial) = (page.next, page.isPartial)
         }

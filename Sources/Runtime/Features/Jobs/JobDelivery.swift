@@ -92,6 +92,7 @@ struct JobDelivery {
         var sentAt: WallTime?
         do {
             exchange = try await deliver(delivery) {
+                if await context.execution.hasPendingStop { throw AttemptNotStarted() }
                 if context.execution.shouldRecall(step.heart.step) { throw AttemptNotStarted() }
                 let now = desk.loop.wallNow
                 sentAt = now
@@ -103,6 +104,7 @@ struct JobDelivery {
                 context.execution.withdrawDispatch(of: step.heart.step)
             }
         } catch {
+            if error is AttemptNotStarted, sentAt == nil { try await context.execution.awaitPendingStop() }
             guard let sentAt else { throw error }
             log.addInterrupted(from: sentAt, to: desk.loop.wallNow, node: desk.node)
             // The step is ending, so nobody could act on an error.
@@ -134,13 +136,13 @@ struct JobDelivery {
     }
 
     private func deliver(
-        _ delivery: DeliveryGate.Delivery, _ request: () throws -> OutgoingRequest, declined: () -> Void
+        _ delivery: DeliveryGate.Delivery, _ request: () async throws -> OutgoingRequest, declined: () -> Void
     ) async throws -> DeliveryDesk.Exchange? {
         let environment = context.execution.environment
         guard let leader = environment.context.tools.get(LeaderDelivery.self) else {
             return try await desk.deliver(delivery, request)
         }
-        return try await leader.deliver(delivery, in: environment.group, request, declined: declined)
+        return try await leader.deliver(delivery, of: context.execution, request, declined: declined)
     }
 
     /// Another attempt may help, if there is one left.

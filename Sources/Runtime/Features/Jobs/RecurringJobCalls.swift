@@ -83,6 +83,8 @@ extension WorkflowRouter {
             job.status = dead > 0 || known.fired == 0 ? .dead : statuses == [.cancelled] ? .cancelled : .delivered
             if job.status == .dead {
                 job.problem = dead > 0 ? "dead occurrences: \(dead)" : known.problem ?? "every occurrence was skipped"
+            } else if statuses.isEmpty {
+                job.problem = "retention has removed its occurrences, so their outcomes are unknown"
             }
         }
         return job
@@ -125,7 +127,7 @@ extension WorkflowRouter {
         case .trigger: try await send(.trigger)
         case .pause:
             try await send(.pause(note: reason))
-            try await forOccurrences(of: id, [.running, .parked]) {
+            try await forOccurrences(of: id, [.running, .parked], stoppingBy: .pause) {
                 try await controlRun($0.workflowID, .pause, reason: Self.pausedTogether)
             }
         case .resume:
@@ -137,7 +139,7 @@ extension WorkflowRouter {
             try await controlRun(runID, .terminate, reason: reason)
             // The list misses an occurrence that is still in the outbox.
             let isComplete = try await awaitDeliveries(from: runID)
-            try await forOccurrences(of: id, [.running, .parked, .paused]) {
+            try await forOccurrences(of: id, [.running, .parked, .paused], stoppingBy: .terminate) {
                 try await controlRun($0.workflowID, .terminate, reason: reason)
             }
             guard isComplete else {
@@ -152,14 +154,19 @@ extension WorkflowRouter {
     /// Changes each occurrence that has one of the statuses, unless it ends meanwhile.
     /// - Throws: `WorkflowError` with `unavailable` if some may have been missed. The caller can then repeat the request.
     func forOccurrences(
-        of id: String, _ statuses: [WorkflowStatus], _ change: @escaping @Sendable (WorkflowInfo) async throws -> Void
+        of id: String, _ statuses: [WorkflowStatus], stoppingBy action: BulkAction? = nil,
+        _ change: @escaping @Sendable (WorkflowInfo) async throws -> Void
     ) async throws {
         var unavailable: Set<String> = []
+        var stop = action.map { BulkOrder(action: $0, filter: JobFilter(madeBy: id).runs, reason: "", signal: nil) }
+        stop?.filter.createdBefore = core.loop.wallNow.nanoseconds
+        stop?.sender = randomName()
         for status in statuses {
             var (filter, after) = (JobFilter(madeBy: id).runs, String?.none)
             filter.status = status
             repeat {
                 let page = try await list(filter, after: after, limit: Self.occurrencesBreadth)
+                if let stop, page.runs.count > 1 { await announceStop(stop) }
                 try await withThrowingDiscardingTaskGroup { group in
                     for run in page.runs {
                         group.addTask {

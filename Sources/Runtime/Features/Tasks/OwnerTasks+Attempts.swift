@@ -144,7 +144,8 @@ extension OwnerTasks {
         let work = TaskWork(
             token: token.text, task: offer.task, input: input, idempotencyKey: step.idempotencyKey,
             attempt: step.attempt, needs: offer.needs, progress: progress)
-        let given = try await give(work, offer, for: (workflowID, step.heart.step)) { worker in
+        let given = try await give(work, offer, for: (workflowID, step.heart.step), of: step.heart.execution) {
+            worker in
             let polls = [worker.polls?.current, worker.fetch].compactMap(\.self)
             let record = TaskRecord(
                 worker: worker.id, workerName: worker.name, digest: token.digest, attempt: step.attempt,

@@ -75,9 +75,16 @@ package final class OwnerTasks: Sendable {
     ///   - waiter: the run whose description shows the wait; nil for a query.
     ///   - record: runs before the worker begins, so that the run's next owner knows the worker.
     func give<Recorded>(
-        _ work: TaskWork, _ offer: TaskOffer, for waiter: Waiter?, record: (TaskWorker) async throws -> Recorded
+        _ work: TaskWork, _ offer: TaskOffer, for waiter: Waiter?, of execution: RunExecution?,
+        record: (TaskWorker) async throws -> Recorded
     ) async throws -> (number: UInt64, worker: TaskWorker, recorded: Recorded) {
-        let (number, taker) = try await taker(for: offer, waiter)
+        var (number, taker) = try await self.taker(for: offer, waiter)
+        while let execution, await execution.hasPendingStop {
+            leave(number)
+            taker.work.fulfill(nil)
+            try await execution.awaitPendingStop()
+            (number, taker) = try await self.taker(for: offer, waiter)
+        }
         do {
             let recorded = try await record(taker.worker)
             taker.work.fulfill(work)

@@ -95,7 +95,10 @@ extension FleetProblem.Code {
         case .queueWithoutWorkers: ("a-queue-has-no-workers", "Start a worker for the queue.")
         case .queueBlocked: ("a-workflow-queue-is-blocked", "Give it free slots with 'flotilla queue set'.")
         case .scheduleFailing:
-            ("a-schedule-is-failing", "Fix the cause, then run 'flotilla schedule backfill' or 'flotilla job trigger'.")
+            (
+                "a-schedule-is-failing",
+                "Fix the cause. Then backfill what a schedule has skipped; queued firings start by themselves."
+            )
         case .serviceDegraded: ("a-service-is-degraded", "Add a node that can run it, or correct its blueprint.")
         case .runsParked:
             (

@@ -38,6 +38,7 @@ package final class EngineContext: Sendable {
     package let registrations = RegistrationPace()
     package let traps: TrapNotes
     let slowSteps: SlowSteps
+    package let pendingStops = PendingStops()
     package let missingTimeZones = MissingTimeZones()
     /// Set once a run has stopped at a payload that this node cannot read. Keys change only at a restart.
     package let payloadWarning = Lock<String?>(nil)

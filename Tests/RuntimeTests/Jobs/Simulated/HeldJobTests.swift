@@ -55,4 +55,41 @@ struct HeldJobTests {
             #expect(try await node.jobs.describe("r").status == (isExtended ? .open : .dead))
         }
     }
+
+    @Test(
+        "stopping a backlog of jobs sends none of it", arguments: [BulkAction.cancel, .pause, nil], [false, true])
+    func stoppedBacklog(action: BulkAction?, isByLeader: Bool) async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = {
+            $0.jobs.atOnce = 1
+            if isByLeader { $0.jobs.sender = .leader }
+        }
+        try await withReceivers(takes: .seconds(20), configure: configure) { simulation, receivers in
+            let node = try simulation.node(1)
+            try await node.jobs.create(Job("https://shop.example/", .every(seconds: 9_000)), id: "r")
+            for _ in 0..<12 { try await node.jobs.trigger("r") }
+            await simulation.advance(by: .seconds(1))
+            let sent = receivers.arrivals.count
+            if let action {
+                var request = try BulkRequest(action, jobs: JobFilter())
+                request.rate = 1
+                #expect(try await node.bulk.wait(for: node.bulk.start(request).id).done == 12)
+            } else {
+                try await node.jobs.cancel("r")
+            }
+            await simulation.advance(by: .seconds(30))
+            #expect(receivers.arrivals.count == sent)
+        }
+    }
+
+    @Test("a leader does not send a waiting request whose job was paused")
+    func pausedAtLeader() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { ($0.jobs.sender, $0.jobs.atOnce) = (.leader, 1) }
+        try await withReceivers(takes: .seconds(1), configure: configure) { simulation, receivers in
+            let jobs = try simulation.node(1).jobs
+            for id in 0..<6 { try await jobs.create(Job("https://shop.example/"), id: "\(id)") }
+            for id in (0..<6).reversed() { try await jobs.pause("\(id)") }
+            await simulation.advance(by: .seconds(5))
+            #expect(receivers.arrivals.count == 1)
+        }
+    }
 }

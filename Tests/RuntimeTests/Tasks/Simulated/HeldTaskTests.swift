@@ -3,6 +3,7 @@ import FlotillaIO
 import FlotillaSimulation
 import Testing
 
+@testable import FlotillaFeatures
 @testable import FlotillaFleet
 @testable import FlotillaNode
 @testable import FlotillaRouting
@@ -230,6 +231,24 @@ struct HeldTaskTests {
             await simulation.advance(by: .seconds(10))
             try await simulation.beat(token)
             #expect(try await simulation.node(1).holdStatus().interruptedRuns == ["r"])
+        }
+    }
+
+    @Test("a worker gets no task of a run that a bulk operation is about to end, until that operation is cancelled")
+    func pendingStop() async throws {
+        try await withTask(onWorker: false) { simulation, node, _ in
+            for id in ["bad1", "bad2", "good"] {
+                _ = try await simulation.submit(order, id: id, input: 0)
+                await simulation.advance(by: .seconds(1))
+            }
+            var request = BulkRequest(.terminate, WorkflowFilter())
+            (request.rate, request.ids) = (1, ["r", "bad1", "bad2"])
+            let operation = try await node.bulk.start(request)
+            await simulation.advance(by: .milliseconds(200))
+            #expect(try await simulation.take("a").token.workflowID == "good")
+            _ = try await node.bulk.cancel(operation.id)
+            await simulation.advance(by: .seconds(6))
+            #expect(try await simulation.take("a").token.workflowID.hasPrefix("bad"))
         }
     }
 }

@@ -52,7 +52,7 @@ package final class DeliveryDesk: Sendable {
     /// - Returns: nil where there was no room, or no turn for long: the job is put off.
     /// - Throws: `CancellationError`.
     func deliver(
-        _ delivery: DeliveryGate.Delivery, _ request: () throws -> OutgoingRequest
+        _ delivery: DeliveryGate.Delivery, _ request: () async throws -> OutgoingRequest
     ) async throws -> Exchange? {
         guard let ticket = try await turn(delivery, within: Self.waitMax) else { return nil }
         var exchange: Exchange?

@@ -2,6 +2,7 @@ import FlotillaActors
 package import FlotillaIO
 import FlotillaRaft
 package import FlotillaRouting
+import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
@@ -15,7 +16,7 @@ package struct LeaderDelivery: Sendable {
     /// The requests that this node is sending for others.
     private let sending = Lock((count: 0, isClosed: false))
 
-    /// A request waits at the leader for so long and is then offered again, since no cancellation reaches it there.
+    /// A request waits at the leader for so long, and is then offered again.
     fileprivate static let turnWait: Duration = .seconds(2)
     private static let pause: Duration = .milliseconds(200)
 
@@ -44,8 +45,20 @@ package struct LeaderDelivery: Sendable {
             desk.end(ticket, isUp: exchange?.isUp)
             sending.withLock { $0.count -= 1 }
         }
-        if !sending.withLock({ $0.isClosed }) { exchange = try await desk.send(job.request) }
+        if try await isWanted(job), !sending.withLock({ $0.isClosed }) { exchange = try await desk.send(job.request) }
         return exchange
+    }
+
+    /// The job may have been stopped or changed while its request waited here.
+    private func isWanted(_ job: SendJob) async throws -> Bool {
+        guard !router.engines.context.isFleetHeld.withLock({ $0 }) else { return false }
+        guard let owner = job.owner else { return true }
+        let environment = try await router.engines.engine(of: owner.group).environment
+        let key = RunKey(defaultNamespace, owner.workflowID)
+        guard try await !environment.hasPendingStop(key) else { return false }
+        return try await environment.withMachine { machine in
+            machine.state.runs.read(key) { $0.epoch == owner.epoch && $0.status == .running } == true
+        }
     }
 
     /// Declines further requests of other nodes, and waits for those in flight.
@@ -59,15 +72,18 @@ package struct LeaderDelivery: Sendable {
     /// As `DeliveryDesk.deliver`; `request` is made anew each time that it is offered.
     /// - Parameter declined: called when the leader has not sent an offered request.
     func deliver(
-        _ delivery: DeliveryGate.Delivery, in group: GroupID, _ request: () throws -> OutgoingRequest,
+        _ delivery: DeliveryGate.Delivery, of execution: RunExecution, _ request: () async throws -> OutgoingRequest,
         declined: () -> Void
     ) async throws -> DeliveryDesk.Exchange? {
         let end = desk.loop.now.advanced(by: DeliveryDesk.waitMax)
+        let group = execution.environment.group
         // The turn at this node's own gate bounds how many requests it offers to the leader at a time.
         while desk.loop.now < end, let ticket = try await desk.turn(delivery, within: desk.loop.now.duration(to: end)) {
             var isUp: Bool?
             defer { desk.end(ticket, isUp: isUp) }
-            let reply = try await offer(SendJob(delivery, request()), in: group)
+            var job = SendJob(delivery, try await request())
+            job.owner = SendJob.Owner(group: group, workflowID: execution.key.workflowID.text, epoch: execution.epoch)
+            let reply = try await offer(job, in: group)
             if let exchange = reply?.exchange {
                 isUp = exchange.isUp
                 return exchange
@@ -105,6 +121,14 @@ private struct SendJob: RemoteRequest {
         var value: String
     }
 
+    struct Owner: Codable {
+        var group: GroupID
+        var workflowID: String
+        var epoch: UInt64
+    }
+
+    /// Nil from nodes of released versions.
+    var owner: Owner?
     var delivery: DeliveryGate.Delivery
     var method: String
     var url: String

@@ -294,7 +294,8 @@ final class LentBody: RemoteExecution {
             token: token.text, task: offer.task, input: Array("null".utf8), idempotencyKey: "", attempt: 1,
             needs: offer.needs, progress: nil)
         defer { if needsOwner { closePolledLink(token.digest, isTerminated: execution?.isTerminated == true) } }
-        let given = try await tasks.owned.give(work, offer, for: isQuery ? nil : (key.workflowID.text, nil)) { worker in
+        let waiter: OwnerTasks.Waiter? = isQuery ? nil : (key.workflowID.text, nil)
+        let given = try await tasks.owned.give(work, offer, for: waiter, of: execution) { worker in
             let name = worker.name.cut(TaskOffer.nameBytesMax)
             let lease = WorkerLease(id: token.lease, workerID: worker.id, queue: worker.queue)
             guard advance(to: worker.isStreaming == true ? .streaming(lease, worker: name) : .polling) else {

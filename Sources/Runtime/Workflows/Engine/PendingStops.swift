@@ -1,0 +1,63 @@
+package import FlotillaIO
+package import FlotillaRuns
+import FlotillaValues
+
+/// The runs that bulk operations are about to pause or end. They take no worker and send no job request, because they
+/// would otherwise get each slot that the operation frees. An entry expires, so a lost operation blocks nothing.
+package final class PendingStops: Sendable {
+    fileprivate struct Selection {
+        var order: BulkOrder
+        var ids: Set<String>?
+        var since: MonotonicTime
+
+        func includes(_ run: Run, _ key: RunKey) -> Bool {
+            ids?.contains(key.workflowID.text) != false && !order.sparesObject(ofType: run.type.name)
+                && order.verdict(on: run, key) == .due
+        }
+    }
+
+    private static let lifetime: Duration = .seconds(5)
+    /// By `BulkOrder.sender`.
+    private let selections = Lock<[String: Selection]>([:])
+
+    package func add(_ order: BulkOrder, ids: [String]?, at now: MonotonicTime) {
+        _ = active(at: now)
+        selections.withLock { $0[order.sender] = Selection(order: order, ids: ids.map(Set.init), since: now) }
+    }
+
+    package func needsRenewal(_ order: BulkOrder, at now: MonotonicTime) -> Bool {
+        selections.withLock { $0[order.sender] }.map { $0.since.duration(to: now) > Self.lifetime / 4 } ?? true
+    }
+
+    /// Removes the expired entries, and returns the others.
+    fileprivate func active(at now: MonotonicTime) -> [Selection] {
+        selections.withLock { selections in
+            guard !selections.isEmpty else { return [] }
+            selections = selections.filter { $0.value.since.duration(to: now) < Self.lifetime }
+            return Array(selections.values)
+        }
+    }
+}
+
+extension EngineEnvironment {
+    package func hasPendingStop(_ key: RunKey) async throws -> Bool {
+        let selections = context.pendingStops.active(at: loop.now)
+        guard !selections.isEmpty else { return false }
+        return try await withMachine { machine in
+            machine.state.runs.read(key) { run in
+                // The execution may not know yet that the stop has come.
+                run.status != .running || selections.contains { $0.includes(run, key) }
+            } == true
+        }
+    }
+}
+
+extension RunExecution {
+    /// An unreadable group counts as a stop, because it ends this execution too.
+    package var hasPendingStop: Bool { get async { (try? await environment.hasPendingStop(key)) ?? true } }
+
+    /// Waits until the run is stopped, which cancels this task, or until it is not selected any more.
+    package func awaitPendingStop() async throws {
+        while await hasPendingStop { try await environment.loop.sleep(for: .milliseconds(500)) }
+    }
+}
