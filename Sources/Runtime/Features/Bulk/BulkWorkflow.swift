@@ -263,7 +263,6 @@ private struct BulkRunner {
         let router = try router
         let size = min(Self.batchMax, state.rate)
         var batch = Batch(targets: [], listedAt: router.core.loop.wallNow.nanoseconds, token: step.fencingToken)
-        await router.announceStop(state.order, ids: state.ids)
         if let ids = state.ids {
             batch.targets = ids.prefix(size).enumerated().map {
                 Target(id: $1, isEarly: $0 < state.delayedIDs ?? 0 ? true : nil)
@@ -316,6 +315,7 @@ private struct BulkRunner {
         let breadth = batch.isSerial ?? state.isSerial == true ? 1 : Self.breadth
         var left = batch.targets
         while !left.isEmpty {
+            try await router.announceStop(state.order, ids: state.ids)
             let ids = Set(left.map(\.id))
             let ready = left.indices.filter { (left[$0].follows ?? left[$0].parent).map(ids.contains) != true }
             // IDs that were reused can form a cycle.

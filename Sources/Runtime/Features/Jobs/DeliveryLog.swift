@@ -29,6 +29,8 @@ package struct DeliveryLog: Codable, Hashable, Sendable {
     package var tried = 0
     /// Since when it waits for its turn, in nanoseconds since 1970; 0 where the last time it had one.
     package var since: Int64 = 0
+    /// When it was last put off.
+    var putOffAt: Int64?
 
     private static let attemptsMax = 100
     /// Of all answers together; the oldest are dropped first. The step's progress has room for twice as much.

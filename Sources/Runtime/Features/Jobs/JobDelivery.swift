@@ -169,6 +169,9 @@ struct JobDelivery {
     private func putOff(_ log: DeliveryLog, _ destination: String, _ step: StepContext) throws -> JobFailure {
         var log = log
         let now = desk.loop.wallNow.nanoseconds
+        // A job asks again within an hour, so a longer gap was a hold, a pause or an outage.
+        if log.since != 0, let last = log.putOffAt { log.since += max(0, now - last - 3_600_000_000_000) }
+        log.putOffAt = now
         if log.since == 0 { log.since = now }
         let waited = Duration.nanoseconds(max(0, now - log.since))
         guard waited < JobRetries.patience else {

@@ -96,6 +96,7 @@ extension OwnerTasks {
             let spent = record.assignedAt.map { max(0, loop.wallNow.nanoseconds - $0) } ?? 0
             return loop.now.advanced(by: max(least, limit - .nanoseconds(spent)))
         }
+        let wasOverdue = least > .zero && runEnd.map { $0 <= loop.now.advanced(by: least) } == true
         while true {
             let progressEnd = offer.progressTimeout.map { loop.now.advanced(by: max(.zero, $0)) }
             let deadline = progressEnd.map { min($0, runEnd ?? $0) } ?? runEnd
@@ -113,6 +114,10 @@ extension OwnerTasks {
             case .outcome(let outcome): return .outcome(outcome)
             case .released: return .released
             case .lost: return .lost
+            // Nothing has noticed the loss of a worker during a hold or a pause.
+            case .timedOut
+            where wasOverdue && offer.timeouts?.heartbeat == nil && assignment.silence(at: loop.now) >= least:
+                return .lost
             case .timedOut where deadline == runEnd:
                 let limit = DurationText.text(offer.timeouts?.run ?? .zero)
                 return .stopped(

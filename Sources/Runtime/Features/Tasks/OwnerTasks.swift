@@ -10,6 +10,8 @@ package final class OwnerTasks: Sendable {
     private struct Taker: Sendable {
         var worker: TaskWorker
         let work = Promise<TaskWork?>()
+        /// Whether it gets no work, and no assignment was recorded.
+        let isDeclined = Lock(false)
     }
 
     /// A run and its step. There is no step if the run waits for a workflow worker.
@@ -81,6 +83,7 @@ package final class OwnerTasks: Sendable {
         var (number, taker) = try await self.taker(for: offer, waiter)
         while let execution, await execution.hasPendingStop {
             leave(number)
+            taker.isDeclined.withLock { $0 = true }
             taker.work.fulfill(nil)
             try await execution.awaitPendingStop()
             (number, taker) = try await self.taker(for: offer, waiter)
@@ -271,6 +274,7 @@ package final class OwnerTasks: Sendable {
             return nil
         }
         guard let work = try await taker.work.wait() else {
+            if taker.isDeclined.withLock({ $0 }) { return nil }
             throw WorkflowError(.conflict, "the task's run has stopped here, and its assignment may be recorded")
         }
         return work

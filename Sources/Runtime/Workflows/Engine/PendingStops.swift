@@ -1,6 +1,6 @@
 package import FlotillaIO
 package import FlotillaRuns
-import FlotillaValues
+package import FlotillaValues
 
 /// The runs that bulk operations are about to pause or end. They take no worker and send no job request, because they
 /// would otherwise get each slot that the operation frees. An entry expires, so a lost operation blocks nothing.

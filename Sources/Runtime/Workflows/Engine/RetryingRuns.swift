@@ -38,7 +38,7 @@ package final class RetryingRuns: Sendable {
             guard known.map({ $0.call == call }) ?? (state.entries.count < Self.runsMax) else { return }
             state.entries[id] = Entry(
                 type: type, call: call, error: error.cut(300), since: known?.since ?? now,
-                until: now.advanced(by: min(max(.zero, interval), .seconds(3_600)) + Self.tolerance))
+                until: now.advanced(by: min(max(.zero, interval), .seconds(86_400)) + Self.tolerance))
         }
     }
 

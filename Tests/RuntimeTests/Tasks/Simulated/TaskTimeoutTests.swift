@@ -133,4 +133,18 @@ import Testing
             #expect(try await run.result() == "ProgressTooLarge")
         }
     }
+
+    @Test("a worker that is lost during a long hold costs its task no attempt")
+    func lostInHold() async throws {
+        let workflow = Self.workflow(TaskTimeouts(run: .seconds(20)), attempts: 1)
+        try await withSimulation(seed: 1, workflows: [workflow]) { simulation in
+            _ = try await simulation.submit(workflow, id: "run")
+            _ = try await simulation.take("a")
+            try await simulation.node(1).holdFleet()
+            await simulation.advance(by: .seconds(30))
+            try await simulation.node(1).resumeFleet()
+            try #require(try await simulation.status(after: 12) == .running)
+            #expect(try await simulation.take("a").work.attempt == 1)
+        }
+    }
 }

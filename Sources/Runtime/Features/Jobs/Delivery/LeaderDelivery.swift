@@ -53,7 +53,7 @@ package struct LeaderDelivery: Sendable {
     private func isWanted(_ job: SendJob) async throws -> Bool {
         guard !router.engines.context.isFleetHeld.withLock({ $0 }) else { return false }
         guard let owner = job.owner else { return true }
-        let environment = try await router.engines.engine(of: owner.group).environment
+        guard let environment = try router.engines.runningEngine(of: owner.group)?.environment else { return false }
         let key = RunKey(defaultNamespace, owner.workflowID)
         guard try await !environment.hasPendingStop(key) else { return false }
         return try await environment.withMachine { machine in
