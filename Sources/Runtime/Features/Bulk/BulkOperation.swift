@@ -64,6 +64,11 @@ public struct BulkOperation: Hashable, Codable, Sendable {
         let recorded = run.checkpoints.first { $0.key == BulkWorkflow.failuresKey }
         failures = recorded.flatMap { try? JSONCoding.decode([Failure].self, from: $0.value) } ?? []
         problem = (status.isFinished ? run.failure : run.failedSteps.first { $0.nextAt != nil }?.failure)?.message
+        if status == .parked {
+            problem =
+                "all of its nodes are drained or down; run 'flotilla fleet hold' before you bring one back, "
+                + "so that the selected runs do not continue first"
+        }
     }
 }
 

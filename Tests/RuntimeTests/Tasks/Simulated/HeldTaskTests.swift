@@ -246,7 +246,7 @@ struct HeldTaskTests {
             let operation = try await node.bulk.start(request)
             await simulation.advance(by: .milliseconds(200))
             #expect(try await simulation.take("a").token.workflowID == "good")
-            _ = try await node.bulk.cancel(operation.id)
+            _ = try await node.bulk.control(operation.id, .cancel)
             await simulation.advance(by: .seconds(6))
             #expect(try await simulation.take("a").token.workflowID.hasPrefix("bad"))
         }
