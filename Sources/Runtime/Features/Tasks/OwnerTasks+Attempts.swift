@@ -115,9 +115,7 @@ extension OwnerTasks {
             case .released: return .released
             case .lost: return .lost
             // Nothing has noticed the loss of a worker during a hold or a pause.
-            case .timedOut
-            where wasOverdue && offer.timeouts?.heartbeat == nil && assignment.silence(at: loop.now) >= least:
-                return .lost
+            case .timedOut where wasOverdue && offer.timeouts?.heartbeat == nil && !assignment.wasHeard: return .lost
             case .timedOut where deadline == runEnd:
                 let limit = DurationText.text(offer.timeouts?.run ?? .zero)
                 return .stopped(

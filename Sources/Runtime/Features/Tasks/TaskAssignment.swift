@@ -41,6 +41,7 @@ package final class TaskAssignment: Sendable {
         var reader: Promise<Void>?
         var heardAt: MonotonicTime
         var excused = Duration.zero
+        var wasHeard = false
         /// Nothing that comes now counts.
         var isDecided = false
     }
@@ -65,6 +66,7 @@ package final class TaskAssignment: Sendable {
     package func tell(_ news: News?, now: MonotonicTime) {
         let reader = state.withLock { state -> Promise<Void>? in
             (state.heardAt, state.excused) = (now, .zero)
+            if case .timedOut? = news {} else { state.wasHeard = true }
             guard let news, !state.isDecided else { return nil }
             if case .progress = news {
                 // Only how far it is now matters.
@@ -87,6 +89,8 @@ package final class TaskAssignment: Sendable {
             state.heardAt = min(now, state.heardAt.advanced(by: outage))
         }
     }
+
+    var wasHeard: Bool { state.withLock { $0.wasHeard } }
 
     package func silence(at now: MonotonicTime) -> Duration { state.withLock { $0.heardAt }.duration(to: now) }
 
