@@ -58,6 +58,22 @@ struct ServiceCommandTests {
         }
     }
 
+    @Test("a rollback during a hold does not undo a blueprint that has restored the previous spec")
+    func reverted() async throws {
+        try await CommandDesk.with("reverted", nodeArguments: ["--programs"]) { desk in
+            func file(_ seconds: Int) -> String {
+                #"{"services": {"a": {"command": ["sleep", "\#(seconds)"], "release": {"watch": "100ms"}}}}"#
+            }
+            for seconds in [200, 300] {
+                try await desk.flotilla("service", "apply", "-", "--wait", input: file(seconds))
+            }
+            try await desk.flotilla("fleet", "hold")
+            try await desk.flotilla("service", "apply", "-", input: file(200))
+            let outcome = try await desk.run(["service", "rollback", "a"])
+            #expect(outcome.code == .exited(1) && "\(outcome)".contains("already restored"), "\(outcome)")
+        }
+    }
+
     private static let web = """
         import http.server, os, sys
         class Handler(http.server.BaseHTTPRequestHandler):

@@ -32,7 +32,9 @@ extension FleetServices {
             release.turn(to: former, spec, .rollback, time: time)
         } else {
             // After a finished rollout, even an earlier spec is watched, because its surroundings may have changed.
+            let isRevert = release.cause != .rollback && !release.isRevert && release.former.map(known.contains) == true
             release.turn(to: lastRevision, spec, .change, time: time)
+            release.isRevert = isRevert && level >= FeatureLevel.release4
         }
         releases[spec.name] = release
         prune(spec.name)
@@ -117,7 +119,7 @@ extension ServiceRelease {
 
     fileprivate mutating func turn(to revision: UInt64, _ spec: ServiceSpec, _ cause: Cause, time: Int64) {
         former = isTrusted ? self.revision : former == revision ? nil : former
-        (self.revision, self.cause, shelved) = (revision, cause, nil)
+        (self.revision, self.cause, shelved, isRevert) = (revision, cause, nil, false)
         specs[revision] = spec
         (isDone, isPaused, since, note) = (false, false, time, "")
     }
