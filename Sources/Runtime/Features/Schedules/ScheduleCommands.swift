@@ -51,7 +51,7 @@ package enum ScheduleCommands {
     }
 
     private static let backfill = command(
-        "backfill", "Fires a schedule for a time range in the past.", ["NAME"],
+        "backfill", "Fires a schedule for a time range.", ["NAME"],
         [
             .value("from", "TIME", "start of the range, such as 2026-11-22T08:00:00Z (required)"),
             .value("to", "TIME", "end of the range, exclusive (required)"),

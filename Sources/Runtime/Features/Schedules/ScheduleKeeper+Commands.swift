@@ -1,5 +1,6 @@
 import FlotillaActors
 import FlotillaIO
+import FlotillaRouting
 import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
@@ -114,6 +115,22 @@ extension ScheduleKeeper {
         state.lastBackfilled = added.last ?? state.lastBackfilled
     }
 
+    /// Retention may remove such a run before its firing has left the queue, and the firing would then repeat it.
+    private func withoutRetainedRuns(_ firings: [Int64]) async throws -> [Int64] {
+        guard isUpgraded, let router else { return firings }
+        let (known, reuse) = (state, state.schedule.options?.reuseID ?? .never)
+        return try await context.step("retained") { _ in
+            await concurrently(firings) { firing -> Int64? in
+                let id = known.workflowID(of: firing)
+                // The start decides if the run cannot be read.
+                guard let run = try? await router.perform(DescribeRun(id: id, isBrief: true), on: id) else {
+                    return firing
+                }
+                return run.info.status.isFinished && reuse != .never ? firing : nil
+            }.compactMap(\.self)
+        }
+    }
+
     private mutating func backfill(from start: Int64, to end: Int64) async throws {
         let state = self.state
         let firings = try await context.step("backfill") { _ in
@@ -129,7 +146,9 @@ extension ScheduleKeeper {
             if isUpgraded { self.state.lastBackfilled = firings.last ?? state.lastBackfilled }
             for firing in firings { try await handle(firing) }
         } else {
-            try enqueue(backfilled: firings)
+            let new = try await withoutRetainedRuns(firings)
+            try enqueue(backfilled: new)
+            self.state.skipped += firings.count - new.count
             try await startQueued()
         }
     }

@@ -100,7 +100,7 @@ extension ScheduleKeeper {
     /// A job has nothing to clean up, and lists know cancelled jobs as terminated runs.
     private var closePolicy: ParentClosePolicy { isJob ? .terminate : .cancel }
 
-    private var router: WorkflowRouter? { context.execution.environment.context.tools.get(RunningBulk.self)?.router }
+    var router: WorkflowRouter? { context.execution.environment.context.tools.get(RunningBulk.self)?.router }
 
     mutating func watch(_ ids: [String]) {
         guard isUpgraded, !isJob else { return }

@@ -162,4 +162,14 @@ struct ScheduleOverlapTests {
             #expect(try await node.schedule("s").fired == 2)
         }
     }
+
+    @Test("a repeated backfill does not queue the firing that is running")
+    func repeatedBackfill() async throws {
+        try await Samples.run { _, node in
+            try await node.createSchedule("s", schedule("held", every: 900, .queue))
+            for _ in 0..<2 {
+                #expect(try await node.changeSchedule("s", .backfill(from: 1, to: 3_600_000_000_001)).queued == 3)
+            }
+        }
+    }
 }
