@@ -21,6 +21,8 @@ package final class LeaderDuties: Sendable {
         var silent: Set<NodeID> = []
         /// The hold that the groups are to record. Nil while it is unknown, or older members could not record it.
         var isHeld: Bool?
+        /// The earliest time at which retention continues after a hold.
+        var retentionResumesAt: MonotonicTime?
         /// The groups whose hold differs from this node's view, and the answers that `confirmHolds` has got for them.
         var toConfirm: Set<GroupID> = []
         var confirmed: [GroupID: Bool] = [:]
@@ -29,6 +31,9 @@ package final class LeaderDuties: Sendable {
         /// The boot that each member has, and since when. The time is nil once the executor timeout has passed.
         var boots: [NodeID: (number: UInt64, since: MonotonicTime?)] = [:]
     }
+
+    /// Runs need time after a hold to see the outcomes that they wait for, before retention removes those.
+    private static let retentionDelay: Duration = .seconds(30)
 
     private let state = Lock(State())
     private let confirmations = Bell()
@@ -62,6 +67,9 @@ package final class LeaderDuties: Sendable {
         if state.withLock({ exchange(&$0.isHeld, with: isHeld) }) != isHeld {
             let groups = core.hosted.all.map(\.identity.group).sorted()
             state.withLock { $0.noted.add(groups) }
+        }
+        if retentionTime == nil {
+            state.withLock { $0.retentionResumesAt = core.loop.now.advanced(by: Self.retentionDelay) }
         }
         for node in losses(core, members) + restarts(core, members) {
             let groups = core.groups(on: node)
@@ -196,6 +204,7 @@ package final class LeaderDuties: Sendable {
         let group = core.hosted[id]
         let confirmed = state.withLock { $0.confirmed.removeValue(forKey: id) }
         let behind = group?.laggingMembers ?? [:]
+        let wasJustHeld = state.withLock { $0.retentionResumesAt }.map { core.loop.now < $0 } == true
         let found = group?.assumeIsolatedOnLeader { machine, configuration in
             guard let machine = machine as? WorkflowStateMachine else { return ([], [LeaderDuty]()) }
             let lagging = behind.filter { machine.state.executors[$0.key]?.isAlive == true }
@@ -208,7 +217,7 @@ package final class LeaderDuties: Sendable {
                     || !members.isEmpty && !members.contains(executor.node) || isSilent(executor.node, core)
                     || executor.ownedRuns > 0 && isReplaced(executor) || stopped.contains(executor.node)
             }.map { WorkflowOperations.loseExecutor($0.node, registration: $0.registration) }
-            let duty = retentionDuty(in: machine, of: id, core, at: retentionTime)
+            let duty = retentionDuty(in: machine, of: id, core, at: wasJustHeld ? nil : retentionTime)
             let archiving = mayArchive ? retention.archiving(in: machine, of: id, now: core.loop.now) : .nothing
             let share = loadShare(core, isHeld: retentionTime == nil, isFull: isFull)
             let assigning =

@@ -13,6 +13,8 @@ extension Feature {
         start: { context in
             let bulk = RunningBulk(router: context.router)
             context.router.engines.tools.add(bulk)
+            let now = context.router.core.loop.wallNow.nanoseconds
+            context.router.engines.context.pendingStops.unknownBefore.withLock { $0 = now }
             return bulk
         })
 }
@@ -26,6 +28,20 @@ struct RunningBulk: RunningFeature, BulkCalls {
     let router: WorkflowRouter
 
     var answers: [NodeAnswer] { [] }
+
+    /// Lets a restarted node dispatch work once the open operations have had time to repeat their announcements.
+    func run() async {
+        let stops = router.engines.context.pendingStops
+        defer { stops.unknownBefore.withLock { $0 = nil } }
+        do {
+            try await stops.hasOlderRun.wait()
+            let open = WorkflowFilter(statuses: [.running, .parked], type: BulkWorkflow.typeName)
+            guard try await !router.list(open, after: nil, limit: 1).runs.isEmpty else { return }
+            try await router.core.loop.sleep(for: PendingStops.lifetime)
+        } catch {
+            // Work must continue even if the operations cannot be listed.
+        }
+    }
 
     private func order(for request: BulkRequest) async throws -> BulkOrder {
         let order = try request.order(at: router.core.loop.wallNow.nanoseconds)

@@ -88,6 +88,7 @@ struct JobDelivery {
         let key = "job_\(context.runID)"
         let body = order.sentBody(id: JobID.owner(id), due: due)
         let number = log.left + log.attempts.count + 1
+        try await context.execution.awaitPendingStop()
         let exchange: DeliveryDesk.Exchange?
         var sentAt: WallTime?
         do {
@@ -104,7 +105,6 @@ struct JobDelivery {
                 context.execution.withdrawDispatch(of: step.heart.step)
             }
         } catch {
-            if error is AttemptNotStarted, sentAt == nil { try await context.execution.awaitPendingStop() }
             guard let sentAt else { throw error }
             log.addInterrupted(from: sentAt, to: desk.loop.wallNow, node: desk.node)
             // The step is ending, so nobody could act on an error.

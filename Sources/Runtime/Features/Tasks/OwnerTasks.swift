@@ -80,6 +80,7 @@ package final class OwnerTasks: Sendable {
         _ work: TaskWork, _ offer: TaskOffer, for waiter: Waiter?, of execution: RunExecution?,
         record: (TaskWorker) async throws -> Recorded
     ) async throws -> (number: UInt64, worker: TaskWorker, recorded: Recorded) {
+        try await execution?.awaitPendingStop()
         var (number, taker) = try await self.taker(for: offer, waiter)
         while let execution, await execution.hasPendingStop {
             leave(number)

@@ -16,9 +16,13 @@ package final class PendingStops: Sendable {
         }
     }
 
-    private static let lifetime: Duration = .seconds(5)
+    package static let lifetime: Duration = .seconds(5)
     /// By `BulkOrder.sender`.
     private let selections = Lock<[String: Selection]>([:])
+    /// The start of this process, while an announcement to its predecessor may be missing. All older runs count as selected.
+    package let unknownBefore = Lock<Int64?>(nil)
+    /// Fulfilled when the first such run asks.
+    package let hasOlderRun = Promise<Void>()
 
     package func add(_ order: BulkOrder, ids: [String]?, at now: MonotonicTime) {
         _ = active(at: now)
@@ -54,10 +58,23 @@ extension EngineEnvironment {
 
 extension RunExecution {
     /// An unreadable group counts as a stop, because it ends this execution too.
-    package var hasPendingStop: Bool { get async { (try? await environment.hasPendingStop(key)) ?? true } }
+    package var hasPendingStop: Bool {
+        get async {
+            let stops = environment.context.pendingStops
+            guard recorded.startedAt < stops.unknownBefore.withLock({ $0 }) ?? .min, supportsRecall else {
+                return (try? await environment.hasPendingStop(key)) ?? true
+            }
+            stops.hasOlderRun.fulfill(())
+            return true
+        }
+    }
 
     /// Waits until the run is stopped, which cancels this task, or until it is not selected any more.
     package func awaitPendingStop() async throws {
-        while await hasPendingStop { try await environment.loop.sleep(for: .milliseconds(500)) }
+        var delay = Duration.milliseconds(10)
+        while await hasPendingStop {
+            try await environment.loop.sleep(for: delay)
+            delay = min(delay * 2, .milliseconds(500))
+        }
     }
 }

@@ -92,4 +92,45 @@ struct HeldJobTests {
             #expect(receivers.arrivals.count == 1)
         }
     }
+
+    @Test("a restarted node sends no job that a bulk operation is about to cancel", arguments: [[2], [1, 2, 3]])
+    func restartedInBulk(nodes: [Int]) async throws {
+        try await withReceivers { simulation, receivers in
+            let node = try simulation.node(1)
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(1))
+            for _ in 0..<20 { try await node.jobs.create(Job("https://shop.example/")) }
+            var request = try BulkRequest(.cancel, jobs: JobFilter())
+            request.rate = 1
+            _ = try await node.bulk.start(request)
+            await simulation.advance(by: .seconds(1))
+            try await node.resumeFleet()
+            await simulation.advance(by: .milliseconds(1_200))
+            for number in nodes { simulation.crash(number) }
+            for number in nodes { simulation.restart(number) }
+            await simulation.advance(by: .seconds(30))
+            #expect(receivers.arrivals.count == 0)
+        }
+    }
+
+    @Test("a job sees a delivery that has outlived its retention during a hold")
+    func retainedDependency() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = {
+            $0.retention = WorkflowRetention(age: .seconds(10))
+        }
+        try await withReceivers(configure: configure) { simulation, receivers in
+            let node = try simulation.node(1)
+            var job = Job("https://shop.example/")
+            try await node.jobs.create(job, id: "first")
+            await simulation.advance(by: .seconds(1))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(1))
+            job.after = ["first"]
+            try await node.jobs.create(job, id: "second")
+            await simulation.advance(by: .seconds(20))
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(5))
+            #expect(receivers.arrivals.count == 2)
+        }
+    }
 }

@@ -73,6 +73,8 @@ import Testing
             await simulation.skip(.hours(1))
             #expect(try await kept(simulation) == ["a"])
             try await simulation.node(1).resumeFleet()
+            #expect(try await kept(simulation) == ["a"])
+            await simulation.advance(by: .seconds(20))
             #expect(try await kept(simulation) == [])
         }
     }
