@@ -70,7 +70,7 @@ struct ServiceCommandTests {
             try await desk.flotilla("fleet", "hold")
             try await desk.flotilla("service", "apply", "-", input: file(200))
             let outcome = try await desk.run(["service", "rollback", "a"])
-            #expect(outcome.code == .exited(1) && "\(outcome)".contains("already restored"), "\(outcome)")
+            #expect(outcome.code == .exited(1) && "\(outcome)".contains("already being rolled back"), "\(outcome)")
         }
     }
 

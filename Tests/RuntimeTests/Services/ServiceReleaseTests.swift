@@ -583,4 +583,19 @@ struct ServiceReleaseTests {
             #expect(world.state.services[number]?.phase == phase)
         }
     }
+
+    @Test("applying the previous spec during a hold starts no instance of the current one")
+    func revertedInHold() throws {
+        var world = try World(nodes: 3, level: FeatureLevel.release4)
+        for version: UInt32 in [1, 2] {
+            try world.want(spec(version, 3, .canary))
+            try world.pass(steps: 30)
+        }
+        for isHeld in [true, false] {
+            try world.apply([.setHold(isHeld)])
+            try world.want(spec(1, 3, .canary))
+            try world.pass(steps: 2)
+        }
+        #expect(world.versions("a") == [1, 1, 1])
+    }
 }

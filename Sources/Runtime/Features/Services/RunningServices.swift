@@ -147,11 +147,6 @@ extension RunningServices: ServiceOperations {
                 throw NodeError(
                     .refused, "\(name) is already being rolled back; apply a blueprint to choose another version")
             }
-            if let release, release.isRevert, !release.isDone, router.directory.read({ $0.isHeld }) {
-                throw NodeError(
-                    .refused,
-                    "a blueprint has already restored the previous spec of \(name), and a rollback would undo that")
-            }
             if let release, release.cause == .rollback, release.former == nil {
                 throw NodeError(
                     .refused, "\(name) was already rolled back; apply a blueprint to choose another version")

@@ -15,7 +15,7 @@ extension ManagementState {
         switch change {
         case .place(let placement) where nodes[placement.node] == nil: return false
         case .offer(let node, _) where nodes[node] == nil: return false
-        default: return try services.apply(change, time: time, level: featureLevel)
+        default: return try services.apply(change, time: time, level: featureLevel, isHeld: isHeld)
         }
     }
 }
@@ -26,11 +26,15 @@ extension FleetServices {
     /// Of one instance; the newest are kept.
     package static let failuresMax = 10
 
-    /// - Parameter level: the fleet's feature level, which selects the rules that all replicas know.
+    /// - Parameters:
+    ///   - level: the fleet's feature level, which selects the rules that all replicas know.
+    ///   - isHeld: whether the fleet is on hold.
     /// - Returns: whether anything changed.
-    package mutating func apply(_ change: ServiceChange, time: Int64, level: UInt32) throws(ManagementRefused) -> Bool {
+    package mutating func apply(_ change: ServiceChange, time: Int64, level: UInt32, isHeld: Bool = false)
+        throws(ManagementRefused) -> Bool
+    {
         switch change {
-        case .apply(let blueprint): return try replace(with: blueprint, time: time, level: level)
+        case .apply(let blueprint): return try replace(with: blueprint, time: time, level: level, isHeld: isHeld)
         case .restore(let name, let revision, let reason):
             return restore(name, revision, reason, time: time, level: level)
         case .steer(let service, let step, let revision, let reason):
@@ -67,7 +71,8 @@ extension FleetServices {
 
     // MARK: Blueprints
 
-    private mutating func replace(with blueprint: Blueprint, time: Int64, level: UInt32) throws(ManagementRefused)
+    private mutating func replace(with blueprint: Blueprint, time: Int64, level: UInt32, isHeld: Bool)
+        throws(ManagementRefused)
         -> Bool
     {
         if let problem = blueprint.problems.first {
@@ -110,7 +115,7 @@ extension FleetServices {
             fallback.services = known.fallback(earlier, after: blueprint, level: level)
             blueprint.former = fallback.problems.isEmpty ? fallback.services : earlier
         }
-        carryOut(blueprint, isRollback: false, time: time, level: level)
+        carryOut(blueprint, isRollback: false, isHeld: isHeld, time: time, level: level)
         return true
     }
 
@@ -135,12 +140,14 @@ extension FleetServices {
         return true
     }
 
-    private mutating func carryOut(_ blueprint: Blueprint, isRollback: Bool, time: Int64, level: UInt32) {
+    private mutating func carryOut(
+        _ blueprint: Blueprint, isRollback: Bool, isHeld: Bool = false, time: Int64, level: UInt32
+    ) {
         let known = blueprints[blueprint.name]?.services ?? []
         store(blueprint, time: time)
         for spec in known where blueprint[spec.name] == nil { end(spec.name, time: time) }
         for spec in blueprint.services {
-            want(spec, in: blueprint.name, isRollback: isRollback, time: time, level: level)
+            want(spec, in: blueprint.name, isRollback: isRollback, isHeld: isHeld, time: time, level: level)
         }
         if blueprint.services.isEmpty { blueprints[blueprint.name] = nil }
     }

@@ -6,7 +6,9 @@ import FlotillaValues
 
 extension FleetServices {
     /// Makes `spec` the desired one, and starts a rollout if running instances cannot adopt it.
-    mutating func want(_ spec: ServiceSpec, in blueprint: String, isRollback: Bool, time: Int64, level: UInt32) {
+    mutating func want(
+        _ spec: ServiceSpec, in blueprint: String, isRollback: Bool, isHeld: Bool, time: Int64, level: UInt32
+    ) {
         guard var release = releases[spec.name] else {
             releases[spec.name] = ServiceRelease(
                 blueprint: blueprint, revision: lastRevision, spec: spec, since: time)
@@ -14,6 +16,9 @@ extension FleetServices {
         }
         // Instances that still run this spec can stay.
         let known = release.specs.filter { $0.value.runsSame(as: spec, atLevel: level) }.keys
+        // A hold has stopped the current spec, so restoring the previous one must not start it again as the fallback.
+        let mayRevert =
+            level < FeatureLevel.release4 ? !release.isDone : release.cause != .rollback && (!release.isDone || isHeld)
         if spec.runsSame(as: release.wanted, atLevel: level) {
             release.specs[release.revision] = spec
             // A rollout that supersedes the restart falls back to the revision before it.
@@ -26,15 +31,11 @@ extension FleetServices {
             release.turn(to: known.max() ?? lastRevision, spec, .rollback, time: time)
             // A further rollback must not bring back a part of the rejected blueprint.
             if level >= FeatureLevel.release4 { release.former = nil }
-        } else if !release.isDone, level < FeatureLevel.release4 || release.cause != .rollback,
-            let former = release.former, known.contains(former)
-        {
+        } else if mayRevert, let former = release.former, known.contains(former) {
             release.turn(to: former, spec, .rollback, time: time)
         } else {
             // After a finished rollout, even an earlier spec is watched, because its surroundings may have changed.
-            let isRevert = release.cause != .rollback && !release.isRevert && release.former.map(known.contains) == true
             release.turn(to: lastRevision, spec, .change, time: time)
-            release.isRevert = isRevert && level >= FeatureLevel.release4
         }
         releases[spec.name] = release
         prune(spec.name)
@@ -119,7 +120,7 @@ extension ServiceRelease {
 
     fileprivate mutating func turn(to revision: UInt64, _ spec: ServiceSpec, _ cause: Cause, time: Int64) {
         former = isTrusted ? self.revision : former == revision ? nil : former
-        (self.revision, self.cause, shelved, isRevert) = (revision, cause, nil, false)
+        (self.revision, self.cause, shelved) = (revision, cause, nil)
         specs[revision] = spec
         (isDone, isPaused, since, note) = (false, false, time, "")
     }

@@ -70,7 +70,6 @@ extension ServiceRelease {
         writer.signed(11, sizedAt)
         writer.varint(12, UInt64(cause.rawValue))
         writer.varint(13, shelved ?? 0)
-        writer.bool(14, isRevert)
     }
 
     fileprivate static func read(from reader: inout ProtobufReader) throws(WireError) -> (String, ServiceRelease) {
@@ -78,7 +77,7 @@ extension ServiceRelease {
         var specs: [UInt64: ServiceSpec] = [:]
         var (former, isDone, isPaused, since) = (UInt64?.none, false, false, Int64(0))
         var (size, sizedAt) = (Int?.none, Int64(0))
-        var (cause, shelved, isRevert) = (Cause.change, UInt64?.none, false)
+        var (cause, shelved) = (Cause.change, UInt64?.none)
         while let field = try reader.next() {
             switch field {
             case 1: service = try reader.string()
@@ -97,7 +96,6 @@ extension ServiceRelease {
             case 11: sizedAt = try reader.signed()
             case 12: cause = try reader.known("the cause of a rollout", Cause.init(rawValue:))
             case 13: shelved = try reader.varint()
-            case 14: isRevert = try reader.bool()
             default: throw reader.unknownField(in: "a release")
             }
         }
@@ -108,7 +106,7 @@ extension ServiceRelease {
         (release.specs, release.former, release.note) = (specs, former, note)
         (release.isDone, release.isPaused) = (isDone, isPaused)
         (release.size, release.sizedAt) = (size, sizedAt)
-        (release.cause, release.shelved, release.isRevert) = (cause, shelved, isRevert)
+        (release.cause, release.shelved) = (cause, shelved)
         return (service, release)
     }
 

@@ -16,8 +16,6 @@ package struct ServiceRelease: Hashable, Sendable {
     package var shelved: UInt64?
     /// Of the current or last rollout.
     package var cause = Cause.change
-    /// Whether a blueprint has reverted the previous change with it. From `FeatureLevel.release4` on.
-    package var isRevert = false
     /// All instances are of the wanted revision, and were good for long enough.
     package var isDone = false
     package var isPaused = false
