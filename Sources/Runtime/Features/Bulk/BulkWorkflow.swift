@@ -194,6 +194,7 @@ private struct BulkRunner {
     /// - Returns: the cursor of the next page.
     private func delayDescendants(by delay: Duration) async throws -> String? {
         let router = try router
+        await router.announceStop(state.order, ids: state.ids)
         var (ids, next) = (state.ids ?? [], String?.none)
         if state.ids == nil {
             let page = try await router.list(state.order.filter, after: state.cursor, limit: BulkRequest.idsMax)
@@ -212,6 +213,7 @@ private struct BulkRunner {
     /// - Returns: the cursor of the next page.
     private func announce() async throws -> String? {
         let (router, order) = (try router, state.order)
+        await router.announceStop(order, ids: state.ids)
         var (ids, next) = (state.ids ?? [], String?.none)
         func warn(of runs: String) {
             context.logger.warning(
@@ -263,6 +265,7 @@ private struct BulkRunner {
         let router = try router
         let size = min(Self.batchMax, state.rate)
         var batch = Batch(targets: [], listedAt: router.core.loop.wallNow.nanoseconds, token: step.fencingToken)
+        await router.announceStop(state.order, ids: state.ids)
         if let ids = state.ids {
             batch.targets = ids.prefix(size).enumerated().map {
                 Target(id: $1, isEarly: $0 < state.delayedIDs ?? 0 ? true : nil)

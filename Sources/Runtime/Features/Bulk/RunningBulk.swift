@@ -33,14 +33,16 @@ struct RunningBulk: RunningFeature, BulkCalls {
     func run() async {
         let stops = router.engines.context.pendingStops
         defer { stops.unknownBefore.withLock { $0 = nil } }
-        do {
-            try await stops.hasOlderRun.wait()
-            let open = WorkflowFilter(statuses: [.running, .parked], type: BulkWorkflow.typeName)
-            guard try await !router.list(open, after: nil, limit: 1).runs.isEmpty else { return }
-            try await router.core.loop.sleep(for: PendingStops.lifetime)
-        } catch {
-            // Work must continue even if the operations cannot be listed.
+        do { try await stops.hasOlderRun.wait() } catch { return }
+        let open = WorkflowFilter(statuses: [.running, .parked], type: BulkWorkflow.typeName)
+        if let page = try? await router.list(open, after: nil, limit: 100), !page.isPartial, page.next == nil,
+            !page.runs.contains(where: {
+                ["cancel", "terminate", "pause"].contains($0.attributes["bulk.action"] ?? "")
+            })
+        {
+            return
         }
+        do { try await router.core.loop.sleep(for: PendingStops.lifetime) } catch { return }
     }
 
     private func order(for request: BulkRequest) async throws -> BulkOrder {

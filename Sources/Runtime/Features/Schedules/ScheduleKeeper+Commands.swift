@@ -117,16 +117,17 @@ extension ScheduleKeeper {
 
     /// Retention may remove such a run before its firing has left the queue, and the firing would then repeat it.
     private func withoutRetainedRuns(_ firings: [Int64]) async throws -> [Int64] {
-        guard isUpgraded, let router else { return firings }
-        let (known, reuse) = (state, state.schedule.options?.reuseID ?? .never)
+        guard isUpgraded else { return firings }
+        let (router, known, reuse) = (router, state, state.schedule.options?.reuseID ?? .never)
         return try await context.step("retained") { _ in
             await concurrently(firings) { firing -> Int64? in
                 let id = known.workflowID(of: firing)
                 // The start decides if the run cannot be read.
-                guard let run = try? await router.perform(DescribeRun(id: id, isBrief: true), on: id) else {
+                guard let run = try? await router?.perform(DescribeRun(id: id, isBrief: true), on: id) else {
                     return firing
                 }
-                return run.info.status.isFinished && reuse != .never ? firing : nil
+                let isReused = reuse == .always || reuse == .ifUnsuccessful && run.info.status != .completed
+                return run.info.status.isFinished && isReused ? firing : nil
             }.compactMap(\.self)
         }
     }
