@@ -584,18 +584,21 @@ struct ServiceReleaseTests {
         }
     }
 
-    @Test("applying the previous spec during a hold starts no instance of the current one")
-    func revertedInHold() throws {
+    @Test(
+        "applying an earlier spec during a hold starts no instance of the current one",
+        arguments: [[], [ServiceChange.ReleaseStep.restart], [.restart, .undo]], [[UInt32(1), 2], [1, 2, 3], [2, 1]])
+    func revertedInHold(steps: [ServiceChange.ReleaseStep], versions: [UInt32]) throws {
         var world = try World(nodes: 3, level: FeatureLevel.release4)
-        for version: UInt32 in [1, 2] {
+        for version in versions {
             try world.want(spec(version, 3, .canary))
             try world.pass(steps: 30)
         }
+        for step in steps { try world.apply([.changeServices(.steer(service: "a", step, reason: ""))]) }
         for isHeld in [true, false] {
             try world.apply([.setHold(isHeld)])
-            try world.want(spec(1, 3, .canary))
+            try world.want(spec(versions[0], 3, .canary))
             try world.pass(steps: 2)
         }
-        #expect(world.versions("a") == [1, 1, 1])
+        #expect(world.versions("a") == Array(repeating: versions[0], count: 3))
     }
 }

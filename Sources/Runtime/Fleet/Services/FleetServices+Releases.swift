@@ -16,9 +16,10 @@ extension FleetServices {
         }
         // Instances that still run this spec can stay.
         let known = release.specs.filter { $0.value.runsSame(as: spec, atLevel: level) }.keys
-        // A hold has stopped the current spec, so restoring the previous one must not start it again as the fallback.
-        let mayRevert =
-            level < FeatureLevel.release4 ? !release.isDone : release.cause != .rollback && (!release.isDone || isHeld)
+        // A hold has stopped the current spec, so an earlier one must not start it again as its fallback.
+        let isStopped = isHeld && level >= FeatureLevel.release4
+        let restored =
+            !release.isDone || isStopped ? release.earlierRevisions(atLevel: level).first(where: known.contains) : nil
         if spec.runsSame(as: release.wanted, atLevel: level) {
             release.specs[release.revision] = spec
             // A rollout that supersedes the restart falls back to the revision before it.
@@ -27,12 +28,12 @@ extension FleetServices {
             }
         } else if level < FeatureLevel.release3 {
             release.turn(to: known.max() ?? lastRevision, spec, .change, time: time)
-        } else if isRollback {
+        } else if isRollback || isStopped && restored == nil && spec.version < release.wanted.version {
             release.turn(to: known.max() ?? lastRevision, spec, .rollback, time: time)
             // A further rollback must not bring back a part of the rejected blueprint.
             if level >= FeatureLevel.release4 { release.former = nil }
-        } else if mayRevert, let former = release.former, known.contains(former) {
-            release.turn(to: former, spec, .rollback, time: time)
+        } else if let restored {
+            release.turn(to: restored, spec, .rollback, time: time)
         } else {
             // After a finished rollout, even an earlier spec is watched, because its surroundings may have changed.
             release.turn(to: lastRevision, spec, .change, time: time)
@@ -117,6 +118,12 @@ extension FleetServices {
 extension ServiceRelease {
     /// Whether the desired revision has run before, so that the next rollout can fall back to it.
     fileprivate var isTrusted: Bool { isDone || cause == .rollback }
+
+    /// The revisions that a blueprint can roll back to. One that a rollback has rejected is newer than the desired one.
+    fileprivate func earlierRevisions(atLevel level: UInt32) -> [UInt64] {
+        guard level >= FeatureLevel.release4 else { return [former].compactMap(\.self) }
+        return [former, shelved].compactMap(\.self).filter { $0 < revision }
+    }
 
     fileprivate mutating func turn(to revision: UInt64, _ spec: ServiceSpec, _ cause: Cause, time: Int64) {
         former = isTrusted ? self.revision : former == revision ? nil : former
