@@ -152,5 +152,8 @@ extension ScheduleKeeper {
             self.state.skipped += firings.count - new.count
             try await startQueued()
         }
+        guard isUpgraded, let first = firings.first, let last = firings.last, last > state.last else { return }
+        let now = try await context.now().nanoseconds
+        self.state.settle(from: first, through: min(last, now))
     }
 }

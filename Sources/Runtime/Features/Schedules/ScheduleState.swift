@@ -171,6 +171,15 @@ package struct ScheduleState: Codable, Hashable, Sendable {
         pauses = known + [Pause(start: open.start, end: time)]
     }
 
+    /// Leaves out overdue firings that a backfill has handled. Their IDs may be forgotten by the time of the catch-up.
+    mutating func settle(from first: Int64, through end: Int64) {
+        var known = pauses ?? []
+        let end = min(end, known.last { $0.end == .max }?.start ?? .max)
+        guard first <= end, last < end, known.count < Self.pausesMax else { return }
+        known.insert(Pause(start: first - 1, end: end), at: known.firstIndex { $0.start >= first } ?? known.count)
+        pauses = known
+    }
+
     /// The next firings that no pause has left out.
     private func upcoming(limit: Int) throws -> [Int64] {
         var (found, time): ([Int64], Int64) = ([], last)

@@ -172,4 +172,22 @@ struct ScheduleOverlapTests {
             }
         }
     }
+
+    @Test("overdue firings that a backfill has started do not run again at the resume")
+    func backfilledOverdue() async throws {
+        try await Samples.run { simulation, node in
+            var wanted = schedule("quick", every: 10, .allow)
+            wanted.options = StartOptions(reuseID: .always)
+            let times = try await node.createSchedule("s", wanted).next
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(33))
+            _ = try await node.changeSchedule("s", .pause(note: ""))
+            _ = try await node.changeSchedule("s", .backfill(from: times[1], to: times[2]))
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(2))
+            _ = try await node.changeSchedule("s", .resume)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await node.schedule("s").recent.map(\.time) == [times[1], times[0], times[2]])
+        }
+    }
 }
