@@ -130,7 +130,12 @@ extension WorkflowContext {
             if isBranchCancelled, execution.semantics == .v1 || mutated(.skipsCancelledCompensation) { throw error }
             if execution.enclosingStep == nil { try execution.checkUndoSteps(since: start, after: error) }
             let undos = scope.take()
-            throw undos.isEmpty ? error : try await compensate(undos, of: scope, after: error)
+            guard !undos.isEmpty else { throw error }
+            // That check waits for the end of the history, which lies among the undo steps if they had begun.
+            let isUnchecked = execution.enclosingStep == nil && execution.followsRelease4 && execution.hasRecordAhead
+            let result = try await compensate(undos, of: scope, after: error)
+            if isUnchecked { try execution.checkUndoSteps(since: start, after: error) }
+            throw result
         }
     }
 

@@ -263,6 +263,42 @@ struct InterruptedCleanupTests {
         #expect(effects.lines == (seconds == 2 ? ["refund", "release"] : ["release"]))
     }
 
+    @Test(
+        "a run pauses if a rollback has removed a step that its compensation had yet to undo", arguments: [false, true])
+    func removedInCompensation(hangs: Bool) async throws {
+        let isBad = Lock(true)
+        let order = Workflow<Int, Int>("order", version: 1) { [effects] _, context in
+            try await context.compensating { scope in
+                if isBad.withLock({ $0 }) {
+                    try await context.step("fee") { _ in effects.add("fee") }
+                    scope.undo("waive") { _ in effects.add("waive") }
+                }
+                try await context.step("charge") { _ in effects.add("charge") }
+                scope.undo("refund") { step in
+                    guard isBad.withLock({ $0 }) else { return effects.add("refund") }
+                    if hangs { try await step.clock.sleep(for: .seconds(900)) }
+                    throw Samples.Refusal()
+                }
+                throw Samples.Refusal()
+            }
+        }
+        try await simulate([order]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "r", input: 0)
+            await simulation.advance(by: .seconds(3))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(15))
+            isBad.withLock { $0 = false }
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(5))
+            try #require(try await node.describe("r").info.status == .paused)
+            isBad.withLock { $0 = true }
+            try await node.control("r", .resume)
+            await simulation.advance(by: .seconds(5))
+        }
+        #expect(effects.lines == ["fee", "charge", "refund", "waive"])
+    }
+
     @Test("the grace period starts over after an interruption", arguments: ["outage", "restart", "hold"])
     func renewed(interruption: String) async throws {
         let payment = payment { try await $0.clock.sleep(for: .seconds(25)) }

@@ -183,11 +183,13 @@ extension RunExecution {
             accepting: "ends the run without undoing the steps from there on")
     }
 
+    var hasRecordAhead: Bool { state.withLock { $0.unclaimed.hasRecord(after: $0.scheduler.position.ofWaits) } }
+
     /// Pauses the run if a saga that began at `start` would compensate without a step that it may have to undo.
     func checkUndoSteps(since start: Int64, after error: any Error) throws {
         // An acceptance starts an added step, and does not cover its failure.
         let hasFailedSince = recorded.isBaselineOfOperator && !isAccepted && !isCancelled
-        guard !isContinuing, !state.withLock({ $0.unclaimed.hasRecord(after: $0.scheduler.position.ofWaits) }),
+        guard !isContinuing, !hasRecordAhead,
             let step = state.withLock({
                 $0.unclaimed.firstEffect(after: start)
                     ?? $0.unclaimed.firstAddedEffect(after: start, until: $0.scheduler.waitedUntil)
