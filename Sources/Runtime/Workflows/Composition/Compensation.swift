@@ -130,18 +130,13 @@ extension WorkflowContext {
             if isBranchCancelled, execution.semantics == .v1 || mutated(.skipsCancelledCompensation) { throw error }
             if execution.enclosingStep == nil { try execution.checkUndoSteps(since: start, after: error) }
             let undos = scope.take()
-            guard !undos.isEmpty else { throw error }
-            // That check waits for the end of the history, which lies among the undo steps if they had begun.
-            let isUnchecked = execution.enclosingStep == nil && execution.followsRelease4 && execution.hasRecordAhead
-            let result = try await compensate(undos, of: scope, after: error)
-            if isUnchecked { try execution.checkUndoSteps(since: start, after: error) }
-            throw result
+            throw undos.isEmpty ? error : try await compensate(undos, of: scope, since: start, after: error)
         }
     }
 
     /// - Returns: the error that the scope throws.
     private func compensate(
-        _ undos: [CompensationScope.Undo], of scope: CompensationScope, after error: any Error
+        _ undos: [CompensationScope.Undo], of scope: CompensationScope, since start: Int64, after error: any Error
     ) async throws -> any Error {
         let isRecorded = execution.enclosingStep == nil
         if isRecorded {
@@ -153,7 +148,8 @@ extension WorkflowContext {
         }
         let failures =
             execution.semantics == .v2
-            ? try await shielded { try await run(undos, after: error) } : try await run(undos, after: error)
+            ? try await shielded { try await run(undos, since: start, after: error) }
+            : try await run(undos, since: start, after: error)
         guard !failures.isEmpty else {
             // Joined again, so that the error is still recognized if the caller wraps it.
             return isRecorded && !Task.isCancelled ? execution.joinFailures([error], as: error) : error
@@ -169,9 +165,13 @@ extension WorkflowContext {
     }
 
     /// - Returns: the errors of the undo steps that failed.
-    private func run(_ undos: [CompensationScope.Undo], after cause: any Error) async throws -> [any Error] {
+    private func run(_ undos: [CompensationScope.Undo], since start: Int64, after cause: any Error) async throws
+        -> [any Error]
+    {
         var failures: [any Error] = []
         for undo in undos {
+            // The check for removed steps waits for the end of the history, which may lie among the undo steps.
+            let isUnchecked = execution.enclosingStep == nil && execution.followsRelease4 && execution.hasRecordAhead
             do {
                 try await run(undo, after: cause)
             } catch {
@@ -179,6 +179,7 @@ extension WorkflowContext {
                 else { throw error }
                 failures.append(error)
             }
+            if isUnchecked { try execution.checkUndoSteps(since: start, after: cause) }
         }
         return failures
     }

@@ -269,6 +269,7 @@ struct InterruptedCleanupTests {
         let isBad = Lock(true)
         let order = Workflow<Int, Int>("order", version: 1) { [effects] _, context in
             try await context.compensating { scope in
+                scope.undo("release") { _ in effects.add("release") }
                 if isBad.withLock({ $0 }) {
                     try await context.step("fee") { _ in effects.add("fee") }
                     scope.undo("waive") { _ in effects.add("waive") }
@@ -296,7 +297,7 @@ struct InterruptedCleanupTests {
             try await node.control("r", .resume)
             await simulation.advance(by: .seconds(5))
         }
-        #expect(effects.lines == ["fee", "charge", "refund", "waive"])
+        #expect(effects.lines == ["fee", "charge", "refund", "waive", "release"])
     }
 
     @Test("the grace period starts over after an interruption", arguments: ["outage", "restart", "hold"])
