@@ -149,7 +149,7 @@ package struct ScheduleState: Codable, Hashable, Sendable {
 
     /// The number of firings that are due and have not fired. It is 0 without the time zone.
     func overdueCount(at now: Int64) throws -> Int {
-        guard !schedule.lacksTimeZone else { return 0 }
+        guard !schedule.lacksTimeZone, !isPaused || pauses?.last?.end == .max else { return 0 }
         var (time, count) = (last, 0)
         for pause in (pauses ?? []) + (isPaused ? [] : [Pause(start: now, end: now)]) {
             if time < pause.start { count += try schedule.count(after: time, through: pause.start, anchor: anchor) }

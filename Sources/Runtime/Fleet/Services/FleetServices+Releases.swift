@@ -28,7 +28,7 @@ extension FleetServices {
             }
         } else if level < FeatureLevel.release3 {
             release.turn(to: known.max() ?? lastRevision, spec, .change, time: time)
-        } else if isRollback || isStopped && restored == nil && spec.version < release.wanted.version {
+        } else if isRollback || isStopped && restored == nil && release.isDowngraded(by: spec) {
             release.turn(to: known.max() ?? lastRevision, spec, .rollback, time: time)
             // A further rollback must not bring back a part of the rejected blueprint.
             if level >= FeatureLevel.release4 { release.former = nil }
@@ -122,7 +122,14 @@ extension ServiceRelease {
     /// The revisions that a blueprint can roll back to. One that a rollback has rejected is newer than the desired one.
     fileprivate func earlierRevisions(atLevel level: UInt32) -> [UInt64] {
         guard level >= FeatureLevel.release4 else { return [former].compactMap(\.self) }
-        return [former, shelved].compactMap(\.self).filter { $0 < revision }
+        guard let former, former < revision else { return [] }
+        return [former, shelved].compactMap(\.self).filter { $0 <= former }
+    }
+
+    /// Whether the spec's version is lower than the desired one, and than the one that would be its fallback.
+    fileprivate func isDowngraded(by spec: ServiceSpec) -> Bool {
+        let fallback = isTrusted ? nil : former.flatMap { specs[$0] }
+        return spec.version < min(described.version, fallback?.version ?? .max)
     }
 
     fileprivate mutating func turn(to revision: UInt64, _ spec: ServiceSpec, _ cause: Cause, time: Int64) {
