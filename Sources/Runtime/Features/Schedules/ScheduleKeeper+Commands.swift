@@ -149,7 +149,6 @@ extension ScheduleKeeper {
         } else {
             let new = try await withoutRetainedRuns(firings)
             try enqueue(backfilled: new)
-            self.state.skipped += firings.count - new.count
             try await startQueued()
         }
         guard isUpgraded, let first = firings.first, let last = firings.last, last > state.last else { return }
