@@ -381,8 +381,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             branch.has_heard = True
         elif _is_interrupting_body(branch.failed_group) and sys.exception() is None:
             # Only its group has heard, so its next call is no cleanup.
-            if branch.cleaner is None and branch.cleans_for is None and not self.is_in_cleanup():
-                branch.has_heard = False
+            is_cleanup = branch.cleaner is not None or branch.cleans_for is not None or self.is_in_cleanup()
+            branch.has_heard = branch.has_heard and is_cleanup
 
     def is_in_cleanup(self) -> bool:
         """Whether the running task is in cleanup code."""
