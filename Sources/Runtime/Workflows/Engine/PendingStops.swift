@@ -17,11 +17,11 @@ package final class PendingStops: Sendable {
     }
 
     package static let lifetime: Duration = .seconds(5)
-    /// By `BulkOrder.sender`.
+    /// The key is `BulkOrder.sender`.
     private let selections = Lock<[String: Selection]>([:])
     /// The start of this process, while an announcement to its predecessor may be missing. All older runs count as selected.
     package let unknownBefore = Lock<Int64?>(nil)
-    /// Fulfilled when the first such run asks.
+    /// The first such run that asks fulfills this.
     package let hasOlderRun = Promise<Void>()
 
     package func add(_ order: BulkOrder, ids: [String]?, at now: MonotonicTime) {
