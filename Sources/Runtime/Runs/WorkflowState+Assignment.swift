@@ -44,6 +44,8 @@ extension WorkflowState {
             run.upgrade(to: type)
             if run.isQueued {
                 (run.status, run.owner) = (.running, nil)
+            } else if chosen != nil, run.gate?.awaitsNode == true, run.cancellation == nil {
+                run.returnToQueue()
             } else if let chosen {
                 run.assign(to: chosen)
             } else {

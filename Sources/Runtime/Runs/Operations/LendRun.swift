@@ -4,6 +4,8 @@ import FlotillaValues
 
 extension WorkflowOperation {
     /// Records which worker runs a run's body. Under the run's epoch.
+    ///
+    /// The result has `wasDone` if the run has returned to its queue instead. The worker must not begin it then.
     package struct LendRun: Hashable, Sendable {
         package var address: RunAddress
         /// The worker's name; nil where none has the body any more.
@@ -75,6 +77,7 @@ extension WorkflowOperation.LendRun: ReplicatedOperation {
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         if reassigns, let lease, state.reassignPaused(address, lease: lease.id, context) { return OperationResult() }
+        if worker != nil, try state.defersFirstLease(address, context) { return OperationResult(wasDone: true) }
         var sequence: UInt64 = 0
         // A moved run gives no lease to a worker that was chosen before the move, but its lease can be adopted.
         let isRunning = state.runs.read(RunKey(context.namespace, address.workflowID)) { $0.status == .running } == true

@@ -19,6 +19,8 @@ struct QueueRecord: Hashable, Sendable {
     private var counter: Int64 = 0
     /// When the rate limit allows the next start.
     private(set) var nextStartAt: Int64 = 0
+    /// The same for the first leases of admitted runs.
+    private var nextLeaseAt: Int64 = 0
 
     init() {}
 
@@ -28,15 +30,28 @@ struct QueueRecord: Hashable, Sendable {
         return counter
     }
 
-    mutating func noteStart(at time: Int64) {
-        guard let rate = limits.rate else { return }
+    mutating func noteStart(at time: Int64) { nextStartAt = advancing(nextStartAt, at: time) }
+
+    /// Counts a run's first lease, unless the leases are ahead of the rate by more than the jitter of dispatching.
+    mutating func takeLease(at time: Int64) -> Bool {
+        if limits.concurrency == 0 { return false }
+        guard let rate = limits.rate else { return true }
+        let jitter = max(1_000_000_000, rate.period.clampedNanoseconds / Int64(rate.count) / 2)
+        guard nextLeaseAt - jitter <= time else { return false }
+        nextLeaseAt = advancing(nextLeaseAt, at: time)
+        return true
+    }
+
+    private func advancing(_ next: Int64, at time: Int64) -> Int64 {
+        guard let rate = limits.rate else { return next }
         var limiter = RateLimiter(
-            rate: rate.perSecond, burst: Self.burst, now: MonotonicTime(nanoseconds: .init(clamping: nextStartAt)))
+            rate: rate.perSecond, burst: Self.burst, now: MonotonicTime(nanoseconds: .init(clamping: next)))
         limiter.take(1, at: MonotonicTime(nanoseconds: .init(clamping: time)))
-        nextStartAt = Int64(clamping: limiter.next.nanoseconds)
+        return Int64(clamping: limiter.next.nanoseconds)
     }
 
     mutating func set(_ new: WorkflowQueueLimits, at time: Int64, remembersRate: Bool = false) {
+        if new.rate != limits.rate { nextLeaseAt = 0 }
         limits = new
         // A stopped queue may get its rate back.
         if remembersRate, new.concurrency == 0, new.rate == nil { return }
@@ -49,6 +64,7 @@ struct QueueRecord: Hashable, Sendable {
         writer.varint(2, UInt64(members))
         writer.signed(3, counter)
         writer.signed(4, nextStartAt)
+        writer.signed(5, nextLeaseAt)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -60,6 +76,7 @@ struct QueueRecord: Hashable, Sendable {
             case 2: members = Int(clamping: try reader.varint())
             case 3: counter = try reader.signed()
             case 4: nextStartAt = try reader.signed()
+            case 5: nextLeaseAt = try reader.signed()
             default: throw reader.unknownField(in: "a queue")
             }
         }

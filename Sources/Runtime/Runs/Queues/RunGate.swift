@@ -55,6 +55,10 @@ package struct RunGate: Hashable, Sendable {
     var awaitsWorker = false
     /// The end of a delay that the parent's end has interrupted, and that its retry restores.
     var delayedUntil: Int64 = 0
+    /// When a queue with a rate admitted the run. It is 0 once a worker has had the run.
+    var admittedAt: Int64 = 0
+    /// Whether such a queue admitted it while no node had its workflow, and it has had no owner yet.
+    var awaitsNode = false
     /// Not part of the state: only `WorkflowState.visibleRun` sets it.
     var obstacle = Obstacle.turn
 
@@ -63,6 +67,8 @@ package struct RunGate: Hashable, Sendable {
 
     mutating func follow(_ status: WorkflowStatus) {
         if status.isFinished { (phase, dueAt, renewals, awaitsWorker) = (.waiting, 0, 0, false) }
+        if phase != .admitted { (admittedAt, awaitsNode) = (0, false) }
+        if status == .running { awaitsNode = false }
         if !status.isFinished, delayedUntil != 0 { (phase, dueAt, delayedUntil) = (.delayed, delayedUntil, 0) }
         // A paused or parked run cannot clean up, so its grace period starts over when it can.
         if hasExpired, phase == .expired, status != .running { dueAt = 0 }
@@ -80,6 +86,7 @@ package struct RunGate: Hashable, Sendable {
         var gate = self
         (gate.phase, gate.dueAt, gate.isMember, gate.isDebounced, gate.hasRun) = (.waiting, 0, false, false, true)
         (gate.renewals, gate.awaitsWorker, gate.delayedUntil) = (0, false, 0)
+        (gate.admittedAt, gate.awaitsNode) = (0, false)
         return gate
     }
 }
@@ -120,6 +127,8 @@ extension RunGate {
         writer.varint(17, UInt64(renewals))
         writer.bool(18, awaitsWorker)
         writer.signed(19, delayedUntil)
+        writer.signed(20, admittedAt)
+        writer.bool(21, awaitsNode)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -149,6 +158,8 @@ extension RunGate {
             case 17: renewals = UInt8(clamping: try reader.varint())
             case 18: awaitsWorker = try reader.bool()
             case 19: delayedUntil = try reader.signed()
+            case 20: admittedAt = try reader.signed()
+            case 21: awaitsNode = try reader.bool()
             default: throw reader.unknownField(in: "the gate of a run")
             }
         }

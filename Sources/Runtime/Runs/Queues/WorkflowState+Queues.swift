@@ -179,6 +179,11 @@ extension WorkflowState {
         guard var gate = gate(of: key), let chosen = runs.read(key, { leastLoadedNode(for: $0.type) }) else { return }
         (gate.phase, gate.hasRun) = (.admitted, true)
         gate.dueAt = gate.timeout == 0 ? 0 : timeoutClock.deadline(after: gate.timeout, context)
+        if context.featureLevel >= FeatureLevel.release4,
+            queues.lines[gate.queue].flatMap(record(of:))?.limits.rate != nil
+        {
+            (gate.admittedAt, gate.awaitsNode) = (context.time, chosen == nil)
+        }
         transition(key) { run in
             run.gate = gate
             if let chosen { run.assign(to: chosen) } else { run.status = .parked }

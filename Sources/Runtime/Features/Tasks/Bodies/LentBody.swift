@@ -303,16 +303,30 @@ final class LentBody: RemoteExecution {
             }
             guard needsOwner else { return }
             tasks.links.withLock { $0[token.digest] = link }
-            if let execution { _ = try await execution.propose(.lendRun(execution.address, to: name)) }
+            if let execution { try await recordWorker(name, of: execution) }
         }
         defer { leaveQueue(given.number, execution) }
         workerBuild.withLock { $0 = given.worker.build }
         guard let lease else { return try await servePolls(of: given.worker, execution) }
         if let execution {
             let build = given.worker.pins(run.type) ? given.worker.build : nil
-            _ = try await execution.propose(.lendRun(execution.address, to: workerName, lease: lease, build: build))
+            try await recordWorker(workerName, of: execution, build: build)
         }
         await stream(lease, offer, execution)
+    }
+
+    /// - Throws: `CancellationError` if the rate of the run's workflow queue has sent the run back.
+    private func recordWorker(_ name: String, of execution: RunExecution, build: String? = nil) async throws {
+        do {
+            let result = try await execution.propose(.lendRun(execution.address, to: name, lease: lease, build: build))
+            if result.wasDone { throw CancellationError() }
+        } catch {
+            // The worker has reserved a slot for the lease.
+            if let lease {
+                tasks.peers.send(.expired(lease: lease.id), to: .init(worker: lease.workerID, queue: lease.queue))
+            }
+            throw error
+        }
     }
 
     /// A lease that goes to another owner keeps its place under the queue's limit until that owner counts it.

@@ -102,6 +102,7 @@ struct WorkerLeases {
     @discardableResult
     mutating func remove(_ lease: UInt64) -> Entry? {
         ended.insert(lease)
+        reserved[lease] = nil
         guard let entry = entries.removeValue(forKey: lease) else { return nil }
         if let link = entry.link { links[link] = nil }
         endTrial(of: lease)
