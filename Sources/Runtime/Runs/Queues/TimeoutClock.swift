@@ -8,6 +8,8 @@ package struct TimeoutClock: Hashable, Sendable {
     package internal(set) var heldSince: Int64?
     /// The total length of the earlier holds.
     private(set) var lag: Int64 = 0
+    /// The time of this clock during the last hold, or 0.
+    private(set) var stoppedAt: Int64 = 0
 
     package var isHeld: Bool { heldSince != nil }
 
@@ -18,13 +20,17 @@ package struct TimeoutClock: Hashable, Sendable {
         max(1, context.time(after: duration) - lag(at: context.time))
     }
 
-    mutating func setHeld(_ isHeld: Bool, at time: Int64) { (lag, heldSince) = (lag(at: time), isHeld ? time : nil) }
+    mutating func setHeld(_ isHeld: Bool, at time: Int64) {
+        (lag, heldSince) = (lag(at: time), isHeld ? time : nil)
+        if isHeld { stoppedAt = time - lag }
+    }
 }
 
 extension TimeoutClock {
     func write(to writer: inout ProtobufWriter) {
         if let heldSince { writer.varintAlways(1, UInt64(bitPattern: heldSince)) }
         writer.signed(2, lag)
+        writer.signed(3, stoppedAt)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -33,6 +39,7 @@ extension TimeoutClock {
             switch field {
             case 1: heldSince = Int64(bitPattern: try reader.varint())
             case 2: lag = try reader.signed()
+            case 3: stoppedAt = try reader.signed()
             default: throw reader.unknownField(in: "the clock of timeouts")
             }
         }

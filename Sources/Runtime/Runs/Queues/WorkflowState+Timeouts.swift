@@ -29,6 +29,9 @@ extension WorkflowState {
         } else if gate.mayRenewGracePeriod, !gate.awaitsWorker, isKeptFromCleanup(key, gate, context) {
             transition(key) { $0.gate?.renewGracePeriod() }
             restartGracePeriod(of: key, gate, context)
+        } else if gate.mayRenewGracePeriod, let rest = gracePeriodLeftAfterHold(gate, context) {
+            update(key) { $0.gate?.renewals += 1 }
+            startGracePeriod(of: key, rest, context)
         } else if gate.hasExpired, cutOffHungSteps(of: key, context) {
             restartGracePeriod(of: key, gate, context)
         } else {
@@ -70,6 +73,12 @@ extension WorkflowState {
         return runs.read(key) { run in
             run.lacksWorker || !run.isDormant && run.owner.map { isOwned(run, by: $0) } == false
         } == true
+    }
+
+    /// A hold does not reassign a dormant run, so it has not renewed that run's period.
+    private func gracePeriodLeftAfterHold(_ gate: RunGate, _ context: ApplyContext) -> Int64? {
+        let rest = gate.gracePeriod - max(0, timeoutClock.deadline(after: 0, context) - timeoutClock.stoppedAt)
+        return timeoutClock.stoppedAt != 0 && rest > Self.latenessMax ? rest : nil
     }
 
     private mutating func restartGracePeriod(of key: RunKey, _ gate: RunGate, _ context: ApplyContext) {

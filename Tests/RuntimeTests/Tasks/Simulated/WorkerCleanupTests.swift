@@ -59,4 +59,35 @@ struct WorkerCleanupTests {
             }
         }
     }
+
+    @Test("a hold gives the whole grace period again to cleanup that has left its worker for a backoff")
+    func heldInBackoff() async throws {
+        struct Down: Error {}
+        let payment = Workflow<Int, Int>("payment", version: 1) { _, context in
+            try await context.compensating { scope in
+                try await context.step("charge") { _ in }
+                var retry = RetryPolicy(attempts: 2)
+                (retry.delay, retry.jitter) = (.seconds(28), 0)
+                scope.undo("refund", retry: retry) { step in
+                    if step.attempt == 1 { throw Down() }
+                    try await step.clock.sleep(for: .seconds(15))
+                }
+                return try await context.receive(WorkflowSignal<Int>("go"))
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: []) { simulation in
+            try await SimulatedBodyWorkers().run(["v"], [payment], loss: 0, in: simulation) {
+                let node = try simulation.node(1)
+                await simulation.advance(by: .seconds(2))
+                let options = StartOptions(timeout: .seconds(3), gracePeriod: .seconds(30))
+                try await node.start(payment, id: "r", input: 0, options: options)
+                await simulation.advance(by: .seconds(28))
+                try await node.holdFleet()
+                await simulation.advance(by: .seconds(20))
+                try await node.resumeFleet()
+                await simulation.advance(by: .seconds(40))
+                #expect(try await node.describe("r").info.status == .cancelled)
+            }
+        }
+    }
 }
