@@ -64,7 +64,7 @@ extension Run {
             lost < RunTraps.suspiciousDeaths
             ? [] : ["the run has lost \(lost) workers without progress; each worker tries one such suspect at a time"]
         var general = suspicion + relationWarnings + interruptionWarnings + unfinishedStepWarnings
-        if status == .cancelled, isBaselineOfOperator {
+        if status == .cancelled || status == .failed && retryPlan?.isCompensated == true, isBaselineOfOperator {
             general.append("a difference in its code was accepted, so recorded steps may not have been undone")
         }
         let all =

@@ -480,6 +480,7 @@ import Testing
             #expect(try await pauseReason(simulation).contains("charge car"))
             try await accept(simulation)
             #expect(try await simulation.status() == .failed)
+            #expect(try await warnings(simulation).contains("may not have been undone"))
         }
     }
 
