@@ -40,6 +40,18 @@ extension ScheduleKeeper {
         }
     }
 
+    /// Whether the next firing is due already, and would cancel the run of an overdue one at once.
+    func isSuperseded(due: Int64, at now: Int64) async throws -> Bool {
+        guard state.schedule.overlap == .cancel, !state.isBackfilling, now - due >= Schedule.second else {
+            return false
+        }
+        let known = state
+        return try await context.step("superseded") { _ in
+            let plan = try known.plan(at: now)
+            return plan.next.map { plan.due ?? $0 + known.schedule.jitter(of: $0, known.name) <= now } == true
+        }
+    }
+
     private mutating func skip(at time: Int64) async throws {
         state.skipped += 1
         try await noteBlocked(at: time, "skipped")

@@ -144,6 +144,10 @@ package struct ScheduleKeeper {
                 state.skipped += 1
                 return
             }
+            if timesBlocking, let now, try await isSuperseded(due: due, at: now) {
+                state.skipped += 1
+                return
+            }
             try await handle(next, at: timesBlocking ? now : nil)
         case .childEnd: try await handleEnd()
         }
