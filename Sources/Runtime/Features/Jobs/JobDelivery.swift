@@ -93,6 +93,7 @@ struct JobDelivery {
         var sentAt: WallTime?
         do {
             exchange = try await deliver(delivery) {
+                try await context.execution.confirmOwnership()
                 if await context.execution.hasPendingStop { throw AttemptNotStarted() }
                 if context.execution.shouldRecall(step.heart.step) { throw AttemptNotStarted() }
                 let now = desk.loop.wallNow

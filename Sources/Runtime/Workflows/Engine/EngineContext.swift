@@ -39,6 +39,8 @@ package final class EngineContext: Sendable {
     package let traps: TrapNotes
     let slowSteps: SlowSteps
     package let pendingStops = PendingStops()
+    /// When this node last began a successful barrier in `confirmReplica`, by group.
+    let confirmedAt = Lock<[GroupID: MonotonicTime]>([:])
     package let missingTimeZones = MissingTimeZones()
     /// Set once a run has stopped at a payload that this node cannot read. Keys change only at a restart.
     package let payloadWarning = Lock<String?>(nil)

@@ -133,4 +133,44 @@ struct HeldJobTests {
             #expect(receivers.arrivals.count == 2)
         }
     }
+
+    @Test(
+        "a node that was frozen or cut off sends no job that was cancelled meanwhile", arguments: [false, true],
+        [false, true])
+    func staleOwner(isFrozen: Bool, isByLeader: Bool) async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = {
+            $0.jobs.atOnce = 1
+            if isByLeader { $0.jobs.sender = .leader }
+        }
+        try await withReceivers(takes: .seconds(8), configure: configure) { simulation, receivers in
+            let node = try simulation.node(3)
+            for _ in 0..<24 { try await node.jobs.create(Job("https://shop.example/")) }
+            if isFrozen { simulation.pause(1) } else { simulation.partition([1], from: [2, 3]) }
+            await simulation.advance(by: .seconds(12))
+            _ = try await node.bulk.wait(for: node.bulk.start(BulkRequest(.cancel, jobs: JobFilter())).id)
+            await simulation.advance(by: .seconds(1))
+            let sent = receivers.arrivals.count
+            if isFrozen { simulation.resume(1) }
+            await simulation.advance(by: .seconds(20))
+            simulation.heal()
+            await simulation.advance(by: .seconds(10))
+            #expect(receivers.arrivals.count == sent)
+        }
+    }
+
+    @Test("the policy 'cancel' sends only the last of the occurrences that a hold has delayed")
+    func supersededOccurrences() async throws {
+        try await withReceivers(nodes: 1, takes: .seconds(2)) { simulation, receivers in
+            let node = try simulation.node(1)
+            var job = Job("https://shop.example/report", .every(seconds: 10))
+            job.overlap = .cancel
+            try await node.jobs.create(job, id: "r")
+            await simulation.advance(by: .seconds(1))
+            try await node.holdFleet()
+            await simulation.advance(by: .seconds(42))
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(4))
+            #expect(receivers.arrivals.count == 1)
+        }
+    }
 }

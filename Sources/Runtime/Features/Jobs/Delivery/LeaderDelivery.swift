@@ -55,9 +55,12 @@ package struct LeaderDelivery: Sendable {
         guard let owner = job.owner else { return true }
         guard let environment = try router.engines.runningEngine(of: owner.group)?.environment else { return false }
         let key = RunKey(defaultNamespace, owner.workflowID)
+        try await environment.confirmReplica()
         guard try await !environment.hasPendingStop(key) else { return false }
         return try await environment.withMachine { machine in
-            machine.state.runs.read(key) { $0.epoch == owner.epoch && $0.status == .running } == true
+            // The owner may have offered the request to a new leader.
+            machine.isLeader && !machine.state.timeoutClock.isHeld
+                && machine.state.runs.read(key) { $0.epoch == owner.epoch && $0.status == .running } == true
         }
     }
 
