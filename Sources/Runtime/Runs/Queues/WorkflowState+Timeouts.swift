@@ -71,7 +71,13 @@ extension WorkflowState {
     private func isKeptFromCleanup(_ key: RunKey, _ gate: RunGate, _ context: ApplyContext) -> Bool {
         if timeoutClock.deadline(after: 0, context) - gate.dueAt > Self.latenessMax { return true }
         return runs.read(key) { run in
-            run.lacksWorker || !run.isDormant && run.owner.map { isOwned(run, by: $0) } == false
+            // A responsive worker would have recorded the cancellation by now.
+            if run.lease != nil, run.hasUndeliveredCancellation, gate.renewals == 0,
+                gate.gracePeriod >= Self.latenessMax
+            {
+                return true
+            }
+            return run.lacksWorker || !run.isDormant && run.owner.map { isOwned(run, by: $0) } == false
         } == true
     }
 

@@ -90,4 +90,29 @@ struct WorkerCleanupTests {
             }
         }
     }
+
+    @Test("a run whose worker falls silent just before its timeout still cleans up")
+    func silentWorker() async throws {
+        let workers = SimulatedBodyWorkers()
+        let payment = Workflow<Int, Int>("payment", version: 1) { _, context in
+            try await context.compensating { scope in
+                try await context.step("charge") { try await $0.clock.sleep(for: .milliseconds(2_400)) }
+                scope.undo("refund") { _ in }
+                return try await context.receive(WorkflowSignal<Int>("go"))
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: []) { simulation in
+            try await workers.run(["v"], [payment], loss: 0, in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                let options = StartOptions(timeout: .seconds(3), gracePeriod: .seconds(2))
+                try await simulation.node(1).start(payment, id: "r", input: 0, options: options)
+                await simulation.advance(by: .milliseconds(2_700))
+                workers.isCutOff.withLock { $0 = true }
+                await simulation.advance(by: .seconds(15))
+                workers.isCutOff.withLock { $0 = false }
+                await simulation.advance(by: .seconds(30))
+                #expect(try await simulation.node(1).describe("r").info.status == .cancelled)
+            }
+        }
+    }
 }
