@@ -88,9 +88,7 @@ extension WorkflowRouter {
         var schedule = try update.applied(to: old)
         schedule.input = try order.scheduleInput
         schedule.attributes[JobAttribute.destination] = try JobAttribute.destination(of: order.url)
-        let isRescheduled =
-            (schedule.cron, schedule.timeZone, schedule.everySeconds, order.from)
-            != (old.cron, old.timeZone, old.everySeconds, oldOrder.from)
+        let isRescheduled = !schedule.hasSameTimes(as: old) || order.from != oldOrder.from
         if isRescheduled {
             try ScheduleState.check(
                 schedule.checkable(replacing: old), from: order.from, at: Schedule.wholeSeconds(now))

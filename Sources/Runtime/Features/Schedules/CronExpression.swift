@@ -45,6 +45,15 @@ package struct CronExpression: Hashable, Sendable {
         }.map { String($0.0) }
     }
 
+    /// Equal for expressions that spell the same fields differently.
+    var canonical: [UInt64] {
+        let (allDays, allWeekdays): (UInt64, UInt64) = (0xFFFF_FFFE, 0x7F)
+        let weekdays = weekdays & allWeekdays
+        let isDaily = !needsBothDays && (days == allDays || weekdays == allWeekdays)
+        return [minutes, hours, months]
+            + (isDaily ? [allDays, allWeekdays, 1] : [days, weekdays, needsBothDays ? 1 : 0])
+    }
+
     /// From 1 on.
     private static let monthNames = [
         "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",

@@ -51,8 +51,11 @@ extension ScheduleKeeper {
         let (old, now) = (state.schedule, Schedule.wholeSeconds(try await context.now()))
         try await check(schedule, now)
         let hasSameTimes =
-            (schedule.everySeconds, schedule.cron, schedule.timeZone) == (old.everySeconds, old.cron, old.timeZone)
-            && (isUpgraded || schedule.until == old.until)
+            isUpgraded
+            ? schedule.hasSameTimes(as: old)
+            : (schedule.everySeconds, schedule.cron, schedule.timeZone, schedule.until) == (
+                old.everySeconds, old.cron, old.timeZone, old.until
+            )
         changeOverlap(to: schedule.overlap, at: now)
         if hasSameTimes, isUpgraded || state.pauses != nil { return state.adopt(schedule, at: now) }
         try await countOverdueFirings(at: now)

@@ -234,4 +234,12 @@ package struct ScheduleState: Codable, Hashable, Sendable {
 extension Schedule {
     /// What intervals are counted from has no fraction of a second, so that the ids of firings have none.
     package static func wholeSeconds(_ time: WallTime) -> Int64 { time.nanoseconds / 1_000_000_000 * 1_000_000_000 }
+
+    /// Compares the interval, the cron fields and the zone. It reads no zone file, so all nodes get the same result.
+    package func hasSameTimes(as other: Schedule) -> Bool {
+        // An invalid expression differs from the stored one, which is valid.
+        let fields = [cron, other.cron].map { $0.map { try? CronExpression($0).canonical } }
+        let zones = [timeZone, other.timeZone].map { ["Etc/UTC", "GMT", "Etc/GMT"].contains($0) ? "UTC" : $0 }
+        return everySeconds == other.everySeconds && fields[0] == fields[1] && zones[0] == zones[1]
+    }
 }

@@ -71,4 +71,16 @@ struct BackfillTests {
             #expect(try await Self.drain(simulation) == [.completed: 3])
         }
     }
+
+    @Test(
+        "a replacement keeps a backfill unless it changes the times",
+        arguments: [("0  0 * * *", 5), ("@daily", 5), ("0 0 * * 0-6", 5), ("0 0 1-31 * mon", 5), ("0 0 * * 1-6", 0)])
+    func respelled(cron: String, queued: Int) async throws {
+        try await Samples.run { _, node in
+            try await node.createSchedule("s", Schedule("held", cron: "0 0 * * *", input: 0))
+            _ = try await node.changeSchedule("s", Self.backfill(1_440..<7 * 1_440))
+            let replaced = try await node.changeSchedule("s", .replace(Schedule("held", cron: cron, input: 0)))
+            #expect(replaced.queued == queued)
+        }
+    }
 }
