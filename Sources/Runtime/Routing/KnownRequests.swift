@@ -32,6 +32,7 @@ package struct KnownRequests: Sendable {
         known.add(ActOnRun.self)
         known.add(CountDepartures.self)
         known.add(CheckCompensation.self)
+        known.add(CheckDebounce.self)
         known.add(AnnounceCancellation.self)
         known.add(CheckSelection.self)
         known.add(ReportChildEnd.self)

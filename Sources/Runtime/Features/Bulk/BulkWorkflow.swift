@@ -426,6 +426,12 @@ private struct BulkRunner {
                 let message = "'\(ancestor)' has compensated for it; fork that run, or retry this one by its ID"
                 return .refused(BulkOperation.Failure(id: target.id, message: message))
             }
+            if state.order.action == .retry, state.order.target == nil, state.ids == nil,
+                let later = try await router.supersedingRun(of: target.id, state.order)
+            {
+                let message = "it is debounced, and '\(later)' has a later input; retry it by its ID if that is safe"
+                return .refused(BulkOperation.Failure(id: target.id, message: message))
+            }
             if let outcome = try await spareCleanup(target, router) { return outcome }
             if target.isEarly == true, try await delay(target, router) { return .delayed }
             let request = ActOnRun(id: target.id, runID: target.runID, order: state.order)
