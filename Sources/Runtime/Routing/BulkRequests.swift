@@ -81,8 +81,8 @@ package struct CheckSelection: RunRequest {
         let key = RunKey(defaultNamespace, id)
         let run = try await engine.recordedRun(key)
         guard order.verdict(on: run, key) == .due else { return false }
-        if let delay, run.mayStart(before: engine.environment.loop.wallNow.nanoseconds &+ delay.clampedNanoseconds) {
-            _ = try await RequeueRun(id: id, priority: nil, delay: delay).perform(on: engine)
+        if let delay, run.isQueued {
+            _ = try await RequeueRun(id: id, priority: nil, delay: delay, awaitsAncestor: true).perform(on: engine)
         }
         return true
     }

@@ -25,7 +25,7 @@ struct CheckDebounce: RunRequest {
         var filter = WorkflowFilter(statuses: [.running, .parked, .paused, .completed, .failed], type: run.type.name)
         filter.attributes[QueueAttribute.queue.text] = gate.queue.text
         // A later execution has only the millisecond of the first start, in its run ID.
-        let next = run.execution > 1 ? (Int64(clamping: run.runID.milliseconds) &+ 1) &* 1_000_000 : run.startedAt &+ 1
+        let next = run.execution > 1 ? (run.runID.milliseconds &+ 1) &* 1_000_000 : run.startedAt &+ 1
         (filter.queueKey, filter.startedFrom, filter.createdFrom) = (gate.key.text, next, next)
         return Reply(later: filter)
     }

@@ -23,9 +23,8 @@ struct DelayDescendants: RunRequest {
         let run = try await engine.recordedRun(key)
         let isDue = order.map { $0.verdict(on: run, key) == .due } ?? (run.relations?.parent?.runID == parent)
         guard isDue, !run.status.isFinished else { return [] }
-        let end = engine.environment.loop.wallNow.nanoseconds &+ delay.clampedNanoseconds
-        if parent != nil, run.cancellation == nil, run.mayStart(before: end) {
-            _ = try await RequeueRun(id: id, priority: nil, delay: delay).perform(on: engine)
+        if parent != nil, run.cancellation == nil, run.isQueued {
+            _ = try await RequeueRun(id: id, priority: nil, delay: delay, awaitsAncestor: true).perform(on: engine)
         }
         return (run.relations?.children.sorted() ?? []).compactMap { step, child -> DelayDescendants? in
             let link = RunRelations.Parent(workflowID: id, runID: run.runID, execution: child.execution, child: step)

@@ -8,6 +8,8 @@ extension WorkflowOperation {
         package var priority: Int?
         /// Counts from this command.
         package var delay: Duration?
+        /// Sets `RunGate.awaitsAncestor`, and keeps a delay that is longer already.
+        package var awaitsAncestor = false
 
         package init(workflowID: String, priority: Int?, delay: Duration?) {
             (self.workflowID, self.priority, self.delay) = (workflowID, priority, delay)
@@ -23,6 +25,7 @@ extension WorkflowOperation.RequeueRun: ReplicatedOperation {
         writer.string(1, workflowID)
         if let priority { writer.varintAlways(2, UInt64(truncatingIfNeeded: priority)) }
         if let delay { writer.varintAlways(3, UInt64(bitPattern: delay.clampedNanoseconds)) }
+        writer.bool(4, awaitsAncestor)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -32,6 +35,7 @@ extension WorkflowOperation.RequeueRun: ReplicatedOperation {
             case 1: workflowID = try reader.string()
             case 2: priority = Int(truncatingIfNeeded: try reader.varint())
             case 3: delay = .nanoseconds(Int64(bitPattern: try reader.varint()))
+            case 4: awaitsAncestor = try reader.bool()
             default: throw reader.unknownField(in: "requeueRun")
             }
         }
@@ -50,7 +54,9 @@ extension WorkflowOperation.RequeueRun: ReplicatedOperation {
             gate.priority = Int16(clamping: priority)
         }
         if let delay, delay > .zero || gate.phase == .delayed {
-            (gate.phase, gate.dueAt) = (.delayed, context.time(after: delay.clampedNanoseconds))
+            let earliest = awaitsAncestor && gate.phase == .delayed ? gate.dueAt : .min
+            (gate.phase, gate.dueAt) = (.delayed, max(earliest, context.time(after: delay.clampedNanoseconds)))
+            gate.awaitsAncestor = awaitsAncestor
         }
         state.transition(key) { $0.gate = gate }
         return OperationResult()

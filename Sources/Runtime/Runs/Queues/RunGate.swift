@@ -38,7 +38,7 @@ package struct RunGate: Hashable, Sendable {
     package var phase = Phase.waiting
     /// Whether `QueueRecord.members` counts the run.
     var isMember = false
-    var isDebounced = false
+    package var isDebounced = false
     /// Whether the run may have something to undo.
     var hasRun = false
     /// Whether it has timed out under the rules of `FeatureLevel.release4`, which also sets the next two.
@@ -59,6 +59,10 @@ package struct RunGate: Hashable, Sendable {
     var admittedAt: Int64 = 0
     /// Whether such a queue admitted it while no node had its workflow, and it has had no owner yet.
     var awaitsNode = false
+    /// Whether a bulk operation has delayed the run, because it would end with an ancestor.
+    var awaitsAncestor = false
+    /// When that delay last found an ancestor that could not execute, or 0.
+    var ancestorStoppedAt: Int64 = 0
     /// Not part of the state: only `WorkflowState.visibleRun` sets it.
     var obstacle = Obstacle.turn
 
@@ -69,6 +73,7 @@ package struct RunGate: Hashable, Sendable {
         if status.isFinished { (phase, dueAt, renewals, awaitsWorker) = (.waiting, 0, 0, false) }
         if phase != .admitted { (admittedAt, awaitsNode) = (0, false) }
         if status == .running { awaitsNode = false }
+        if phase != .delayed { (awaitsAncestor, ancestorStoppedAt) = (false, 0) }
         if !status.isFinished, delayedUntil != 0 { (phase, dueAt, delayedUntil) = (.delayed, delayedUntil, 0) }
         // A paused or parked run cannot clean up, so its grace period starts over when it can.
         if hasExpired, phase == .expired, status != .running { dueAt = 0 }
@@ -86,7 +91,7 @@ package struct RunGate: Hashable, Sendable {
         var gate = self
         (gate.phase, gate.dueAt, gate.isMember, gate.isDebounced, gate.hasRun) = (.waiting, 0, false, false, true)
         (gate.renewals, gate.awaitsWorker, gate.delayedUntil) = (0, false, 0)
-        (gate.admittedAt, gate.awaitsNode) = (0, false)
+        (gate.admittedAt, gate.awaitsNode, gate.awaitsAncestor) = (0, false, false)
         return gate
     }
 }
@@ -129,6 +134,8 @@ extension RunGate {
         writer.signed(19, delayedUntil)
         writer.signed(20, admittedAt)
         writer.bool(21, awaitsNode)
+        writer.bool(22, awaitsAncestor)
+        writer.signed(23, ancestorStoppedAt)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -160,6 +167,8 @@ extension RunGate {
             case 19: delayedUntil = try reader.signed()
             case 20: admittedAt = try reader.signed()
             case 21: awaitsNode = try reader.bool()
+            case 22: awaitsAncestor = try reader.bool()
+            case 23: ancestorStoppedAt = try reader.signed()
             default: throw reader.unknownField(in: "the gate of a run")
             }
         }
@@ -169,10 +178,6 @@ extension RunGate {
 extension Run {
     /// Whether the run is open and has to wait for its delay or for a slot. It then has no owner.
     package var isQueued: Bool { gate?.isHeld == true && !status.isFinished }
-
-    package func mayStart(before time: Int64) -> Bool {
-        isQueued && (gate?.phase != .delayed || gate?.dueAt ?? 0 < time)
-    }
 
     /// Whether the run must stay in the state, and go wherever its queue goes.
     package var isBoundToQueue: Bool {
@@ -204,6 +209,10 @@ extension Run {
 
     private func reasonToWait(_ gate: RunGate) -> String {
         if status == .paused { return "paused" }
+        if gate.awaitsAncestor, cancellation == nil {
+            return
+                "delayed until \(WallTime(nanoseconds: gate.dueAt).rfc3339) or later, by a bulk operation on an ancestor"
+        }
         if gate.phase == .delayed {
             return "\(gate.isDebounced ? "debounced" : "delayed") until \(WallTime(nanoseconds: gate.dueAt).rfc3339)"
         }

@@ -196,6 +196,7 @@ extension WorkflowState {
         }
         switch gate.phase {
         case .delayed:
+            if gate.awaitsAncestor, extendDelay(of: key, gate, context) { return }
             // Its key must not overtake those that have been waiting meanwhile.
             (gate.phase, gate.turn) = (.waiting, gate.keepsTurn ? gate.turn : max(gate.turn, context.time))
             if context.featureLevel < FeatureLevel.release4 { gate.dueAt = 0 }

@@ -75,14 +75,18 @@ package struct RequeueRun: RunRequest {
     package var id: String
     package var priority: Int?
     package var delay: Duration?
+    /// See `RunGate.awaitsAncestor`.
+    package var awaitsAncestor: Bool?
 
-    package init(id: String, priority: Int?, delay: Duration?) {
-        (self.id, self.priority, self.delay) = (id, priority, delay)
+    package init(id: String, priority: Int?, delay: Duration?, awaitsAncestor: Bool? = nil) {
+        (self.id, self.priority, self.delay, self.awaitsAncestor) = (id, priority, delay, awaitsAncestor)
     }
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> WorkflowInfo {
-        try await engine.apply(.requeueRun(.init(workflowID: id, priority: priority, delay: delay)), to: id)
+        var operation = WorkflowOperation.RequeueRun(workflowID: id, priority: priority, delay: delay)
+        operation.awaitsAncestor = awaitsAncestor == true
+        return try await engine.apply(.requeueRun(operation), to: id)
     }
 }
 

@@ -173,4 +173,30 @@ struct BulkFamilyTests {
         }
         #expect(effects.lines.isEmpty)
     }
+
+    @Test("the queued child of a cancelled parent stays delayed through a long hold and a long pause")
+    func longIncident() async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            try await context.child(QueueSamples.held, id: "c", input: 0, options: StartOptions(queue: "q")).result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order, QueueSamples.held]) { simulation in
+            let node = try simulation.node(1)
+            try await node.setQueue("q", .init(concurrency: 0))
+            try await node.start(order, id: "p", input: 0)
+            await simulation.advance(by: .seconds(2))
+            try await node.holdFleet()
+            try await node.control("p", .pause)
+            _ = try await node.bulk.wait(for: node.bulk.start(BulkRequest(.cancel, WorkflowFilter(type: "order"))).id)
+            try await node.setQueue("q", .init(concurrency: 1))
+            await simulation.skip(.seconds(900))
+            try await node.resumeFleet()
+            await simulation.advance(by: .seconds(5))
+            await simulation.skip(.seconds(900))
+            await simulation.advance(by: .seconds(5))
+            try await node.control("p", .resume)
+            await simulation.advance(by: .seconds(5))
+            let child = try await node.describe("c")
+            #expect(child.info.status == .terminated && child.epoch == 0)
+        }
+    }
 }

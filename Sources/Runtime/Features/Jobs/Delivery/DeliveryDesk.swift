@@ -44,7 +44,7 @@ package final class DeliveryDesk: Sendable {
         guard !down.isEmpty else { return nil }
         let waiting = down.reduce(0) { $0 + $1.waiting }
         return "job destinations are down: \(down.count), with \(waiting) jobs waiting on this node; 'flotilla job "
-            + "destinations' lists them"
+            + "destinations' lists them, with that node's --http"
     }
 
     /// Waits for a turn, and lets `request` be sent.
