@@ -62,6 +62,7 @@ final class FakeReceivers: HTTPSender {
     func answer(_ answer: @escaping Answer) { state.withLock { $0.answer = answer } }
 
     var arrivals: [Arrival] { state.withLock { $0.arrivals } }
+    var running: Int { state.withLock { $0.running } }
     /// How many requests were under way at the same time.
     var runningMax: Int { state.withLock { $0.runningMax } }
 

@@ -173,4 +173,18 @@ struct HeldJobTests {
             #expect(receivers.arrivals.count == 1)
         }
     }
+
+    @Test("a hold or a cancellation interrupts the requests that a leader sends for others", arguments: [false, true])
+    func interruptedAtLeader(holds: Bool) async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.jobs.sender = .leader }
+        try await withReceivers(takes: .seconds(25), configure: configure) { simulation, receivers in
+            let node = try simulation.node(1)
+            for id in 0..<3 { try await node.jobs.create(Job("https://shop.example/"), id: "\(id)") }
+            await simulation.advance(by: .seconds(1))
+            #expect(receivers.running == 3)
+            if holds { try await node.holdFleet() } else { for id in 0..<3 { try await node.jobs.cancel("\(id)") } }
+            await simulation.advance(by: .seconds(holds ? 12 : 1))
+            #expect(receivers.running == 0)
+        }
+    }
 }

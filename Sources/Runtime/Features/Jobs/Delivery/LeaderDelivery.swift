@@ -45,8 +45,32 @@ package struct LeaderDelivery: Sendable {
             desk.end(ticket, isUp: exchange?.isUp)
             sending.withLock { $0.count -= 1 }
         }
-        if try await isWanted(job), !sending.withLock({ $0.isClosed }) { exchange = try await desk.send(job.request) }
+        if try await isWanted(job), !sending.withLock({ $0.isClosed }) { exchange = try await sendUntilStopped(job) }
         return exchange
+    }
+
+    /// The owner cannot cancel a request on this node, so this node watches the job's run.
+    private func sendUntilStopped(_ job: SendJob) async throws -> DeliveryDesk.Exchange {
+        guard let owner = job.owner, let environment = try router.engines.runningEngine(of: owner.group)?.environment
+        else { return try await desk.send(job.request) }
+        return try await withThrowingTaskGroup(of: DeliveryDesk.Exchange.self) { group in
+            defer { group.cancelAll() }
+            group.addTask { try await desk.send(job.request) }
+            group.addTask {
+                // A replica that has left this node says nothing about the job, so its request continues.
+                repeat {
+                    try await desk.loop.sleep(for: Self.pause)
+                } while (try? await environment.withMachine { Self.isCurrent(owner, in: $0) }) ?? true
+                throw WorkflowError(.cancelled, "the job has stopped, so its request was interrupted")
+            }
+            guard let exchange = try await group.next() else { throw CancellationError() }
+            return exchange
+        }
+    }
+
+    private static func isCurrent(_ owner: SendJob.Owner, in machine: WorkflowStateMachine) -> Bool {
+        let key = RunKey(defaultNamespace, owner.workflowID)
+        return machine.state.runs.read(key) { $0.epoch == owner.epoch && $0.status == .running } == true
     }
 
     /// The job may have been stopped or changed while its request waited here.
@@ -59,8 +83,7 @@ package struct LeaderDelivery: Sendable {
         guard try await !environment.hasPendingStop(key) else { return false }
         return try await environment.withMachine { machine in
             // The owner may have offered the request to a new leader.
-            machine.isLeader && !machine.state.timeoutClock.isHeld
-                && machine.state.runs.read(key) { $0.epoch == owner.epoch && $0.status == .running } == true
+            machine.isLeader && !machine.state.timeoutClock.isHeld && Self.isCurrent(owner, in: machine)
         }
     }
 
