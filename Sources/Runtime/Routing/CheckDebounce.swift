@@ -37,10 +37,15 @@ extension WorkflowRouter {
         guard core.featureLevel.agreed >= FeatureLevel.release4,
             let filter = try await perform(CheckDebounce(id: id, order: order), on: id).later
         else { return nil }
-        let page = try await list(filter, after: nil, limit: 1)
-        if page.runs.isEmpty, page.isPartial {
-            throw WorkflowError(.unavailable, "a cluster that may have a later run than '\(id)' does not respond")
+        var timedOut = filter
+        (timedOut.statuses, timedOut.attributes[QueueAttribute.timedOut.text]) = (nil, QueueAttribute.yes.text)
+        for filter in [filter, timedOut] {
+            let page = try await list(filter, after: nil, limit: 1)
+            if let later = page.runs.first { return later.workflowID }
+            guard !page.isPartial else {
+                throw WorkflowError(.unavailable, "a cluster that may have a later run than '\(id)' does not respond")
+            }
         }
-        return page.runs.first?.workflowID
+        return nil
     }
 }

@@ -402,23 +402,24 @@ struct QueueOperationTests {
         }
     }
 
-    @Test("a bulk retry refuses a debounced run whose key has a later run")
-    func staleRetry() async throws {
+    @Test("a bulk retry refuses a debounced run whose key has a later run", arguments: [false, true])
+    func staleRetry(timesOut: Bool) async throws {
         struct Down: Error {}
         let (isDown, synced) = (Lock(true), Lock<[Int]>([]))
         let sync = Workflow<Int, Int>("sync", version: 1) { price, context in
             try await context.step("write") { _ in
                 if isDown.withLock({ $0 }) { throw Down() }
                 synced.withLock { $0.append(price) }
-                return price
             }
+            if timesOut { try await context.sleep(for: .seconds(60)) }
+            return price
         }
         try await withSimulation(seed: 1, nodes: 1, workflows: [sync]) { simulation in
             let node = try simulation.node(1)
             try await node.setQueue("q", .init(perKey: 1))
             for (price, key) in ["tea", "kettle", "tea"].enumerated() {
                 isDown.withLock { $0 = price < 2 }
-                let options = StartOptions(queue: "q", key: key, debounce: .seconds(1))
+                let options = StartOptions(queue: "q", key: key, debounce: .seconds(1), timeout: .seconds(1))
                 try await node.start(sync, id: "r\(price)", input: price, options: options)
                 await simulation.advance(by: .seconds(3))
             }
