@@ -89,7 +89,7 @@ extension WorkflowRouter {
         schedule.input = try order.scheduleInput
         schedule.attributes[JobAttribute.destination] = try JobAttribute.destination(of: order.url)
         let isRescheduled = !schedule.hasSameTimes(as: old) || order.from != oldOrder.from
-        if isRescheduled {
+        if isRescheduled || schedule.cron != old.cron {
             try ScheduleState.check(
                 schedule.checkable(replacing: old), from: order.from, at: Schedule.wholeSeconds(now))
         }

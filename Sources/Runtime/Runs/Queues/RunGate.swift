@@ -61,7 +61,7 @@ package struct RunGate: Hashable, Sendable {
     var awaitsNode = false
     /// Whether a bulk operation has delayed the run, because it would end with an ancestor.
     var awaitsAncestor = false
-    /// When that delay last found an ancestor that could not execute, or 0.
+    /// The latest time at which an ancestor could not execute, or began to end. It is 0 if none is known.
     var ancestorStoppedAt: Int64 = 0
     /// Not part of the state: only `WorkflowState.visibleRun` sets it.
     var obstacle = Obstacle.turn

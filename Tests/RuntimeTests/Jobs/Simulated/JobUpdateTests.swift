@@ -35,6 +35,18 @@ struct JobUpdateTests {
         return arrival.header("webhook-signature") == expected.joined(separator: " ")
     }
 
+    @Test("a cron step that exceeds its field is refused, even if it gives the job's current times")
+    func longCronStep() async throws {
+        try await withReceivers(nodes: 1) { simulation, _ in
+            let jobs = try simulation.node(1).jobs
+            try await jobs.create(Job("https://shop.example/", .cron("0 * * * *")), id: "r")
+            let error = await #expect(throws: WorkflowError.self) {
+                _ = try await jobs.update("r", .with { $0.cron = "*/90 * * * *" })
+            }
+            #expect(error?.code == .invalidInput)
+        }
+    }
+
     @Test("a retry goes to the new URL with the same key and the next attempt number, also after a failover")
     func movedURL() async throws {
         try await withReceivers { simulation, receivers in
