@@ -46,10 +46,16 @@ enum FleetCommands {
     }
 
     private static func nameRuns(in status: JSONValue, _ progress: Progress) {
-        guard let ids = status["interruptedRuns"]?.elements.compactMap(\.text) else { return }
-        progress.line(
-            "Steps were cut off, and may have had their effects, in runs such as: \(ids.joined(separator: ", ").printable)"
-        )
+        let ids = status["interruptedRuns"]?.elements.compactMap(\.text) ?? []
+        if !ids.isEmpty {
+            progress.line(
+                "Steps were cut off, and may have had their effects, in runs such as: \(ids.joined(separator: ", ").printable)"
+            )
+        }
+        if status["omitsRuns"] == .bool(true) {
+            progress.line("Too many runs are affected to name them all. Check the other open runs and jobs too.")
+        }
+        guard ids.contains(where: { !$0.hasPrefix("$job/") }) else { return }
         progress.line(
             "A task, or a step that ignores cancellation, may still be running. Kill its process to end it.")
     }

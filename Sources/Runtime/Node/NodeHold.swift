@@ -34,20 +34,21 @@ extension Node {
         }
         guard view.featureLevel >= FeatureLevel.release4 else { return status }
         let reachable = view.nodes.keys.filter { !status.unreachableNodes.contains($0.rawValue) }
-        var ids: Set<String> = []
+        var interrupted = InterruptedRuns()
         for (node, reply) in await services.askEach(reachable, { _ in ListInterruptedRuns() }) {
             switch reply {
-            case .success(let runs): ids.formUnion(runs)
+            case .success(let runs): interrupted.formUnion(runs)
             case .failure: status.unreachableNodes.append(node.rawValue)
             }
         }
-        if !ids.isEmpty { status.interruptedRuns = Array(ids.sorted().prefix(EngineContext.interruptedRunsMax)) }
+        if !interrupted.ids.isEmpty { status.interruptedRuns = interrupted.ids }
+        if interrupted.isIncomplete { status.omitsRuns = true }
         return status
     }
 }
 
 private struct ListInterruptedRuns: RemoteRequest {
-    typealias Reply = [String]
+    typealias Reply = InterruptedRuns
     static let name = "listInterruptedRuns"
     var patience: Duration { .seconds(1) }
 }
@@ -97,9 +98,10 @@ extension NodeServices {
 
     var interruptedRunsAnswer: NodeAnswer {
         NodeAnswer(to: ListInterruptedRuns.self) { [engines, features] _ in
-            engines.context.interruptedRuns.withLock { $0.sorted() } + engines.context.abandonedSteps.workflowIDs
-                + (engines.unresponsiveRuns + features.flatMap(\.continuingRuns)).sorted().prefix(
-                    EngineContext.interruptedRunsMax)
+            var runs = engines.context.interruptedRuns.withLock { $0 }
+            let continuing = engines.unresponsiveRuns + features.flatMap(\.continuingRuns)
+            for id in engines.context.abandonedSteps.workflowIDs + continuing.sorted() { runs.insert(id) }
+            return runs
         }
     }
 

@@ -124,7 +124,7 @@ package final class EngineTable: Sendable {
 
     package var haveStoppedForHold: Bool {
         isHeld && engines.allSatisfy { !$0.owesHoldRecord && $0.state.withLock { $0.runsOnlyBulkOperations } }
-            && context.interruptedRuns.withLock { $0 }.isDisjoint(with: unresponsiveRuns)
+            && context.interruptedRuns.withLock { $0.known }.isDisjoint(with: unresponsiveRuns)
     }
 
     package var unresponsiveRuns: [String] { engines.flatMap(\.unresponsiveRuns) }

@@ -101,6 +101,8 @@ package struct WorkflowChanges: Sendable {
     package var stopped: [RunKey] = []
     /// Runs that were released or lost with a step in doubt.
     package var cutOff: Set<RunKey> = []
+    /// The runs in `cutOff` that were lost without a recorded start, and may only have waited for their turn.
+    package var suspected: Set<RunKey> = []
     /// The runs in `runs` whose timeouts have expired.
     package var timedOut: [RunKey] = []
     /// Runs that got a message.

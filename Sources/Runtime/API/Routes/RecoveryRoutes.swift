@@ -6,7 +6,7 @@ import FlotillaValues
 enum RecoveryRoutes {
     private static let hold: Schema = [
         "isHeld": .flag, "busyNodes": .list(.whole), "unreachableNodes": .list(.whole),
-        "interruptedRuns?": .list(.text),
+        "interruptedRuns?": .list(.text), "omitsRuns?": .flag,
     ]
 
     static let all: [Route] = [

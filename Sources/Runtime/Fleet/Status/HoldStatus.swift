@@ -9,6 +9,8 @@ public struct HoldStatus: Codable, Hashable, Sendable {
     /// Up to 100 runs whose steps the hold has cut off, or whose tasks or steps continue despite it.
     /// Nil if there are none. A step that was cut off runs again after the resume.
     public var interruptedRuns: [String]?
+    /// True if `interruptedRuns` has reached its limit, so that other runs may be affected too. Otherwise nil.
+    public var omitsRuns: Bool?
 
     package init(isHeld: Bool) { self.isHeld = isHeld }
 }

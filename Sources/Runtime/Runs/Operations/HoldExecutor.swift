@@ -73,6 +73,7 @@ extension WorkflowState {
             || waits.contains(where: { $0.reason == .retry && $0.until ?? 0 <= time })
         {
             changes.cutOff.insert(key)
+            if run.begunSteps.isEmpty { changes.suspected.insert(key) }
         }
     }
 

@@ -9,7 +9,7 @@ package final class AbandonedSteps: Sendable {
     package init() {}
 
     package var workflowIDs: [String] {
-        Array(counts.withLock { $0 }.keys.sorted().prefix(EngineContext.interruptedRunsMax))
+        Array(counts.withLock { $0 }.keys.sorted().prefix(InterruptedRuns.limit))
     }
 
     package func add(_ workflowID: String) { change(workflowID, by: 1) }

@@ -50,8 +50,7 @@ package final class EngineContext: Sendable {
     package let isHeld = Lock(false)
     package let isFleetHeld = Lock(false)
     /// See `HoldStatus.interruptedRuns`.
-    package let interruptedRuns = Lock<Set<String>>([])
-    package static let interruptedRunsMax = 100
+    package let interruptedRuns = Lock(InterruptedRuns())
     package let abandonedSteps: AbandonedSteps
     /// Whether an operator has drained this node. It is then also held.
     package let isDrained = Lock(false)

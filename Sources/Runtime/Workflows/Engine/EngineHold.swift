@@ -62,7 +62,7 @@ extension WorkflowEngine {
     func followHold(of group: WorkflowState) {
         let since = group.timeoutClock.heldSince
         guard groupHold.withLock({ exchange(&$0.since, with: since) }) != since else { return }
-        if since == nil { environment.context.interruptedRuns.withLock { $0 = [] } }
+        if since == nil { environment.context.interruptedRuns.withLock { $0 = InterruptedRuns() } }
         if isHeld { ring() } else { resumeAfterHold() }
     }
 
@@ -79,10 +79,8 @@ extension WorkflowEngine {
             environment.context.interruptedRuns.withLock { ids in
                 if status.isFinished {
                     ids.remove(key.workflowID.text)
-                } else if changes.cutOff.contains(key),
-                    ids.count < EngineContext.interruptedRunsMax
-                {
-                    ids.insert(key.workflowID.text)
+                } else if changes.cutOff.contains(key) {
+                    ids.insert(key.workflowID.text, isSuspected: changes.suspected.contains(key))
                 }
             }
         }

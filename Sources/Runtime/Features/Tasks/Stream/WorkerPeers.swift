@@ -185,7 +185,7 @@ final class WorkerPeers: Sendable {
         switch message {
         case .call(let link, let call): return peer.links[link]?.deliver(call) ?? ()
         case .abandoned(let ids):
-            peer.runsWithAbandonedSteps = Array(ids.prefix(EngineContext.interruptedRunsMax))
+            peer.runsWithAbandonedSteps = Array(ids.prefix(InterruptedRuns.limit))
             return
         case .hello(var worker):
             (worker.id, worker.queue, worker.isStreaming) = (key.worker, key.queue, true)
