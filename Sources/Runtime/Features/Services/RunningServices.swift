@@ -99,6 +99,10 @@ extension RunningServices: ServiceOperations {
         // Nodes that share no group exchange only one heartbeat a second, and must not look lost in between.
         observation.lost = Set(state.nodes.keys.filter { seen.isSilent($0, for: failureTimeout + .seconds(1)) })
         observation.allocation = settings.allocation
+        // A node that is starting or stopping has no membership to judge by.
+        if !observation.lost.isEmpty, let members = try? await core.hosted[ManagementState.group]?.membership() {
+            observation.lacksQuorum = !members.hasQuorum { [lost = observation.lost] in !lost.contains($0) }
+        }
         return (state, observation)
     }
 

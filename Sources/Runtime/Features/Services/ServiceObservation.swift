@@ -9,6 +9,8 @@ package struct ServiceObservation: Sendable {
     package var seen: [Moment: Int64] = [:]
     /// Silent for longer than the failure timeout.
     package var lost: Set<NodeID> = []
+    /// The node reaches no quorum of the management group, so the state does not show which instances have ended.
+    package var lacksQuorum = false
     /// Single instances of lost nodes whose lease has ended, and is not renewed any more; by number.
     package var givenUp: Set<UInt64> = []
     /// What instances say of their work, by number, where it matters now.

@@ -62,6 +62,8 @@ public struct ServiceStatus: Hashable, Sendable {
         public var reason: String
         /// The last error, or the reason why the instance is stopping. Empty if there is neither.
         public var trouble: String
+        /// Whether the instance may have ended without a record, because the fleet has no quorum.
+        var isInDoubt = false
     }
 
     /// The service's name.
@@ -73,7 +75,7 @@ public struct ServiceStatus: Hashable, Sendable {
     /// The desired number of instances.
     public var wanted: Int
     /// The number of ready instances of the desired spec.
-    public var ready: Int { instances.count { $0.phase == .ready && $0.isCurrent } }
+    public var ready: Int { instances.count { $0.phase == .ready && $0.isCurrent && !$0.isInDoubt } }
     /// What is happening to the service.
     public var state = State.stable
     /// Whether the current or last rollout is a rollback.
@@ -103,9 +105,12 @@ extension ServiceStatus {
                 wanted: release.wanted.instances, isRolledBack: release.cause == .rollback, isPaused: release.isPaused,
                 note: StoredWording.services.display(release.note),
                 instances: services.instances(of: name).map { instance in
-                    Instance(instance, of: release)
+                    Instance(instance, of: release, observation)
                 })
             status.problem = troubles[name].map(StoredWording.services.display)
+            if status.instances.contains(where: \.isInDoubt) {
+                status.problem = "this node reaches no quorum, so instances cannot be confirmed or replaced"
+            }
             if status.problem == nil, status.ready < status.wanted {
                 // An instance that is ready again keeps its last error.
                 let troubled = status.instances.last { !$0.trouble.isEmpty && [.starting, .failed].contains($0.phase) }
@@ -140,7 +145,7 @@ extension ServiceStatus {
 }
 
 extension ServiceStatus.Instance {
-    fileprivate init(_ instance: ServiceInstance, of release: ServiceRelease) {
+    fileprivate init(_ instance: ServiceInstance, of release: ServiceRelease, _ observation: ServiceObservation) {
         let phase: Phase =
             switch instance.phase {
             case .starting: .starting
@@ -154,6 +159,12 @@ extension ServiceStatus.Instance {
             since: instance.since, address: instance.address, starts: instance.starts,
             reason: StoredWording.services.display(instance.reason),
             trouble: StoredWording.services.display(instance.trouble))
+        guard observation.lacksQuorum else { return }
+        if observation.lost.contains(instance.node) {
+            (isInDoubt, trouble) = (true, "last known phase; its node does not answer")
+        } else if instance.lease != nil {
+            (isInDoubt, trouble) = (true, "last known phase; it stops because its lease cannot be renewed")
+        }
     }
 }
 

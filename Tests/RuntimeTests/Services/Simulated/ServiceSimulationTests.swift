@@ -240,6 +240,21 @@ struct ServiceSimulationTests {
         }
     }
 
+    @Test("without a quorum, neither a singleton nor the instances of lost nodes count as ready", arguments: 1...3)
+    func withoutQuorum(survivor: Int) async throws {
+        let witness = Witness()
+        try await withSimulation(seed: 7, services: [witness.service("one"), witness.service("web")]) { simulation in
+            let services = try simulation.node(survivor).services
+            try await services.apply(["services": ["one": ["instances": 1], "web": ["instances": 3]]])
+            await simulation.advance(by: .seconds(20))
+            #expect(try await services.status().map(\.ready) == [1, 3])
+            for node in 1...3 where node != survivor { simulation.crash(node) }
+            await simulation.advance(by: .seconds(20))
+            #expect(try await services.status().map(\.ready) == [0, 1])
+            #expect(try await services.status().map(\.state) == [.degraded, .degraded])
+        }
+    }
+
     @Test("two services with one name and version are a mistake that the node's start names")
     func twice() async throws {
         let one = FleetService("web", version: 1) { _ in }
