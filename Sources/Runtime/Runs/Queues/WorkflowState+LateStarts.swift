@@ -30,6 +30,14 @@ extension WorkflowState {
 }
 
 extension Run {
+    /// The time of a message from outside, which does not show that the run has begun.
+    mutating func placeOfMessage(_ context: ApplyContext) -> Int64 {
+        let previous = lastPlace
+        let next = placeWithoutProgress(context)
+        if let time = gate?.admittedAt, time != 0, previous <= time { gate?.admittedAt = next }
+        return next
+    }
+
     /// Frees the run's slot and stops its timeout. The run keeps its ticket.
     mutating func returnToQueue() {
         let hasRun = lastPlace != 0 || interruptedAt > 0

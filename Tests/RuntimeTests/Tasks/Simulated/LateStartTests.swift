@@ -38,14 +38,17 @@ struct LateStartTests {
         }
     }
 
-    @Test("runs that were admitted without a worker begin at the queue's rate")
-    func workers() async throws {
+    @Test("runs that were admitted without a worker begin at the queue's rate", arguments: [false, true])
+    func workers(getSignals: Bool) async throws {
         let (workers, ledger) = (SimulatedBodyWorkers(), Ledger())
         try await withSimulation(seed: 1, nodes: 0, workflows: []) { simulation in
             simulation.hasWorkers = true
             for _ in 1...3 { simulation.addNode(workflows: [ledger.payment.onWorkers()]) }
             try await simulation.untilFormed()
             try await ledger.fill(simulation)
+            for number in 0..<40 where getSignals {
+                try await simulation.node(1).signal("r\(number)", WorkflowSignal<Int>("go"), 0)
+            }
             try await workers.run(["w"], [ledger.payment], concurrency: 2, loss: 0, in: simulation) {
                 await ledger.expectRate(in: simulation)
             }

@@ -50,7 +50,7 @@ extension MessageOperation.Complete: ReplicatedOperation {
         try known.checkTime(awakeable, context)
         state.wake(key, at: context.time)
         let added = state.update(key) { run in
-            let place = run.placeWithoutProgress(context)
+            let place = run.placeOfMessage(context)
             return run.withMessages {
                 $0.add(RunMessages.Message(content: content, sender: "", sentAt: place), to: box)
             }

@@ -94,7 +94,7 @@ extension MessageOperation.Sending: ReplicatedOperation {
         }
         if let sequence = outdated ?? nil { state.assign(sequence) }
         let added = state.update(key) { run in
-            let place = run.placeWithoutProgress(context)
+            let place = run.placeOfMessage(context)
             return run.withMessages { messages in
                 let added = messages.add(
                     RunMessages.Message(
