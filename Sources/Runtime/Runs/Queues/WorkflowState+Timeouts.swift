@@ -77,7 +77,8 @@ extension WorkflowState {
             {
                 return true
             }
-            return run.lacksWorker || !run.isDormant && run.owner.map { isOwned(run, by: $0) } == false
+            if run.lacksWorker, !run.isCleanupIdle(at: context.time - Self.latenessMax) { return true }
+            return !run.isDormant && run.owner.map { isOwned(run, by: $0) } == false
         } == true
     }
 
@@ -172,6 +173,19 @@ extension Run {
     var failingCleanup: [StepKey] {
         guard let time = steps[.endRequest]?.recordedAt else { return [] }
         return attempts.sorted().filter { $0.value.failedAt > time && $0.value.nextAt != nil }.map(\.key)
+    }
+
+    /// A short backoff or sleep takes a run from its worker without making it dormant.
+    fileprivate func isCleanupIdle(at time: Int64) -> Bool {
+        guard let start = steps[.endRequest]?.recordedAt, begunSteps.isEmpty else { return false }
+        var ends = failingCleanup.filter { steps[$0] == nil }.compactMap { attempts[$0]?.nextAt }
+        timers.visit { key, timer in
+            if timer.startedAt > start, !timer.hasFired, !Timer.isTimeout(timer.fingerprint, name: key.name) {
+                ends.append(timer.deadline)
+            }
+        }
+        // A run with a longer wait would be dormant unless another branch had work.
+        return ends.min().map { $0 > time && $0 <= time &+ 6_000_000_000 } ?? false
     }
 
     package var hasTimeout: Bool { gate?.timeout ?? 0 > 0 }

@@ -115,4 +115,26 @@ struct WorkerCleanupTests {
             }
         }
     }
+
+    @Test("a short backoff does not renew the grace period")
+    func shortBackoff() async throws {
+        struct Down: Error {}
+        let payment = Workflow<Int, Int>("payment", version: 1) { _, context in
+            try await context.compensating { scope in
+                var retry = RetryPolicy(attempts: 9)
+                (retry.delay, retry.jitter) = (.milliseconds(5_500), 0)
+                scope.undo("refund", retry: retry) { _ in throw Down() }
+                return try await context.receive(WorkflowSignal<Int>("go"))
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: []) { simulation in
+            try await SimulatedBodyWorkers().run(["v"], [payment], loss: 0, in: simulation) {
+                await simulation.advance(by: .seconds(2))
+                let options = StartOptions(timeout: .seconds(3), gracePeriod: .seconds(4))
+                try await simulation.node(1).start(payment, id: "r", input: 0, options: options)
+                await simulation.advance(by: .seconds(8))
+                #expect(try await simulation.node(1).describe("r").info.status == .terminated)
+            }
+        }
+    }
 }
