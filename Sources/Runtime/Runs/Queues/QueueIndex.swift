@@ -187,9 +187,10 @@ package struct QueueLine: Sendable {
         }
         held += step
         guard gate.isMember else { return }
-        var place = Place(key: run.debounceKey, rank: 0, ticket: gate.ticket, sequence: run.sequence)
+        let order = gate.firstTicket == 0 ? gate.ticket : gate.firstTicket
+        var place = Place(key: run.debounceKey, rank: 0, ticket: order, sequence: run.sequence)
         if gate.isDebounced, !gate.hasRun { debounced.change(place, to: (), by: step) }
-        (place.key, place.rank) = (gate.key, -Int64(gate.priority))
+        (place.key, place.rank, place.ticket) = (gate.key, -Int64(gate.priority), gate.ticket)
         guard gate.phase == .waiting, run.status == .running else { return }
         changeKey(gate.key, by: step, (place, gate.turn))
         let since = gate.keepsTurn && !gate.hasRun ? gate.ticket : max(gate.ticket, gate.dueAt)

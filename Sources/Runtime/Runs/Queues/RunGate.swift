@@ -28,6 +28,8 @@ package struct RunGate: Hashable, Sendable {
     package var key: ByteText
     /// Rises with each run that joins the queue.
     var ticket: Int64 = 0
+    /// The first ticket of a debounced run, which orders the inputs of its key even after a retry.
+    var firstTicket: Int64 = 0
     /// While the run is the first of its key, the key's position among the keys.
     var turn: Int64 = 0
     var dueAt: Int64 = 0
@@ -136,6 +138,7 @@ extension RunGate {
         writer.bool(21, awaitsNode)
         writer.bool(22, awaitsAncestor)
         writer.signed(23, ancestorStoppedAt)
+        writer.signed(24, firstTicket)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -169,6 +172,7 @@ extension RunGate {
             case 21: awaitsNode = try reader.bool()
             case 22: awaitsAncestor = try reader.bool()
             case 23: ancestorStoppedAt = try reader.signed()
+            case 24: firstTicket = try reader.signed()
             default: throw reader.unknownField(in: "the gate of a run")
             }
         }

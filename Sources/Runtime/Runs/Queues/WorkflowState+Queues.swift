@@ -139,18 +139,22 @@ extension WorkflowState {
         guard let ticket else { return false }
         var settled = gate
         (settled.isMember, settled.ticket, settled.turn) = (!gate.isMember, ticket, ticket)
+        if gate.debouncedUntil != 0, gate.firstTicket == 0 { settled.firstTicket = ticket }
         transition(key) { $0.gate = settled }
-        if settled.isMember, gate.isDebounced { _ = supersede(like: key, in: name, context) }
+        if settled.isMember, gate.isDebounced { _ = supersede(like: key, in: name, isJoining: true, context) }
         return true
     }
 
     /// Cancels the older of two debounced runs of a key.
-    private mutating func supersede(like run: RunKey, in name: ByteText, _ context: ApplyContext) -> Bool {
+    private mutating func supersede(
+        like run: RunKey, in name: ByteText, isJoining: Bool = false, _ context: ApplyContext
+    ) -> Bool {
         guard let key = runs.read(run, { $0.debounceKey }), let pair = queues.lines[name]?.superseded(of: key),
             let old = startOrder[pair.old],
             let new = startOrder[pair.new]
         else { return false }
-        if let former = gate(of: old), var gate = gate(of: new), gate.debouncedUntil != 0 {
+        // An older run that joins again has no place to pass on.
+        if !isJoining || old != run, let former = gate(of: old), var gate = gate(of: new), gate.debouncedUntil != 0 {
             // Otherwise, each start would send the work to the back of a busy queue.
             if former.phase == .waiting || former.keepsTurn {
                 (gate.ticket, gate.turn, gate.keepsTurn) = (former.ticket, former.turn, true)

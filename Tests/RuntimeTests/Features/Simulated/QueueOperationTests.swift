@@ -430,6 +430,25 @@ struct QueueOperationTests {
         }
     }
 
+    @Test("the debounced child of a retried parent does not supersede a later input")
+    func reopenedDebounce() async throws {
+        let sync = Workflow<Int, Int>("sync", version: 1) { price, _ in price }
+        let debounced = StartOptions(queue: "q", key: "tea", debounce: .seconds(20))
+        let parent = Workflow<Int, Int>("order", version: 1) { _, context in
+            try await context.child(sync, id: "old", input: 1, options: debounced).result()
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [sync, parent]) { simulation in
+            let node = try simulation.node(1)
+            try await node.setQueue("q", .init(perKey: 1))
+            try await node.start(parent, id: "p", input: 0, options: StartOptions(timeout: .seconds(2)))
+            await simulation.advance(by: .seconds(5))
+            let new = try await node.start(sync, id: "new", input: 2, options: debounced)
+            try await node.control("p", .retry)
+            #expect(try await new.result() == 2)
+            #expect(try await node.describe("old").info.reason == "superseded by 'new'")
+        }
+    }
+
     @Test("stopping a queue and restoring its rate allows no early start")
     func restoredRate() async throws {
         try await Samples.run { _, node in
