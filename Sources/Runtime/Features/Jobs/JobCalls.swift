@@ -157,6 +157,9 @@ extension WorkflowRouter: JobOperations {
     package func changeJob(_ id: String, _ action: JobAction, reason: String) async throws -> JobDescription {
         let run = try await run(ofJob: id, isBrief: true)
         let runID = run.info.workflowID
+        if run.isRecurringJob, !run.info.status.isFinished, action != .cancel, action != .retry {
+            try requireNodeForSchedules()
+        }
         if run.isRecurringJob, run.info.status == .paused, action != .cancel {
             guard action == .resume else { throw Self.pausedRun(of: id) }
             try await controlRun(runID, .resume)

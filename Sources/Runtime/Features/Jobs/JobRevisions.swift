@@ -96,6 +96,7 @@ extension WorkflowRouter {
         if schedule.input.canonicalBytes.count > old.input.canonicalBytes.count { try checkSize(ofSchedule: schedule) }
         let amendment = ScheduleAmendment(
             revision: known.revision, schedule: schedule, from: order.from, isRescheduled: isRescheduled)
+        try requireNodeForSchedules()
         _ = try await self.update(
             run.info.workflowID, ScheduleWorkflow.control, .amend(amendment), updateID: randomName())
         guard update.changesRequest else { return }

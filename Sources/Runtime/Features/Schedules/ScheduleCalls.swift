@@ -1,5 +1,7 @@
 import FlotillaActors
+import FlotillaFleet
 import FlotillaIO
+import FlotillaRaft
 import FlotillaRouting
 import FlotillaRuns
 package import FlotillaValues
@@ -127,6 +129,7 @@ extension WorkflowRouter {
         case .resume:
             try await naming(name) { id in
                 guard try await runStatus(id) == .paused else { return }
+                try requireNodeForSchedules()
                 _ = try await perform(ControlRun(id: id, action: .resume, reason: ""), on: id)
             }
             if let known = try? await schedule(name), !known.isPaused { return known }
@@ -138,10 +141,18 @@ extension WorkflowRouter {
             guard status != .paused else {
                 throw WorkflowError(.wrongState, "the run '\(id)' of the schedule is paused; resume the schedule first")
             }
+            try requireNodeForSchedules()
             return try await update(id, ScheduleWorkflow.control, .command(command), updateID: randomName())
         }
         guard reply.problem == ScheduleState.omittedInput else { return reply }
         return (try? await schedule(name)) ?? reply
+    }
+
+    /// A command would otherwise time out, and take effect later.
+    package func requireNodeForSchedules() throws {
+        guard directory.read({ !$0.nodes.isEmpty && $0.nodes.values.allSatisfy(\.isDraining) }) else { return }
+        throw WorkflowError(
+            .wrongState, "nothing was changed, because all nodes are drained; hold the fleet, and resume a node first")
     }
 
     package func deleteSchedule(_ name: String) async throws {

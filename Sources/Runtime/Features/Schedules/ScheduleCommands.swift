@@ -8,7 +8,7 @@ package enum ScheduleCommands {
         [create, replace, list, describe, delete, backfill]
         + [
             ("pause", "Pauses a schedule until it is resumed."),
-            ("resume", "Resumes a paused schedule. Missed firings are skipped."),
+            ("resume", "Resumes a paused schedule. The times of the pause are skipped."),
             ("trigger", "Fires a schedule now."),
         ].map(change)
 

@@ -122,17 +122,26 @@ extension ScheduleKeeper {
     private func withoutRetainedRuns(_ firings: [Int64]) async throws -> [Int64] {
         guard isUpgraded else { return firings }
         let (router, known, reuse) = (router, state, state.schedule.options?.reuseID ?? .never)
-        return try await context.step("retained") { _ in
-            await concurrently(firings) { firing -> Int64? in
+        let missing = try await context.step("retained") { _ -> [Int64]? in
+            let needed = await concurrently(firings) { firing -> Bool? in
                 let id = known.workflowID(of: firing)
-                // The start decides if the run cannot be read.
-                guard let run = try? await router?.perform(DescribeRun(id: id, isBrief: true), on: id) else {
-                    return firing
+                do {
+                    guard let run = try await router?.perform(DescribeRun(id: id, isBrief: true), on: id) else {
+                        return true
+                    }
+                    let isReused = reuse == .always || reuse == .ifUnsuccessful && run.info.status != .completed
+                    return run.info.status.isFinished && isReused
+                } catch {
+                    return (error as? WorkflowError)?.code == .notFound ? true : nil
                 }
-                let isReused = reuse == .always || reuse == .ifUnsuccessful && run.info.status != .completed
-                return run.info.status.isFinished && isReused ? firing : nil
-            }.compactMap(\.self)
+            }
+            return needed.contains(nil) ? nil : zip(firings, needed).filter { $1 == true }.map(\.0)
         }
+        guard let missing else {
+            throw WorkflowError(
+                .unavailable, "a cluster that may have runs of this range does not respond; try again later")
+        }
+        return missing
     }
 
     private mutating func backfill(from start: Int64, to end: Int64) async throws {

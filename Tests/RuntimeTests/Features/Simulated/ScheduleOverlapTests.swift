@@ -125,6 +125,13 @@ struct ScheduleOverlapTests {
             for victim in victims { simulation.restart(Int(victim)) }
             await simulation.advance(by: .seconds(40))
             #expect(try await node.schedule("s").fired == 9)
+            // A backfill cannot tell which of its runs exist.
+            for victim in victims { simulation.crash(Int(victim)) }
+            await #expect(throws: WorkflowError.self) {
+                try await node.changeSchedule("s", .backfill(from: 60_000_000_000, to: 600_000_000_000))
+            }
+            await simulation.advance(by: .seconds(90))
+            #expect(try await node.schedule("s").queued == 0)
         }
     }
 

@@ -1,5 +1,6 @@
 import FlotillaActors
 import FlotillaIO
+import FlotillaRaft
 import FlotillaSimulation
 import Testing
 
@@ -33,6 +34,23 @@ struct HeldJobTests {
             #expect(job.attempts.count == 1 && job.status == (seconds == 6 ? .delivered : .open))
             #expect(try await node.holdStatus().interruptedRuns == (seconds == 6 ? nil : ["$job/sent"]))
             #expect(receivers.arrivals.count == 1)
+        }
+    }
+
+    @Test("the unsent jobs of a lost node do not displace the requests that a hold cuts off")
+    func crowded() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.jobs.atOnce = 1 }
+        try await withReceivers(nodes: 3, takes: .seconds(28), configure: configure) { simulation, _ in
+            let node = try simulation.node(1)
+            for id in (0..<12).map({ "z\($0)" }) + (0..<450).map({ "a\($0)" }) {
+                try await node.jobs.create(Job("https://shop.example/\(id)"), id: id)
+            }
+            try await node.holdFleet()
+            simulation.crash(3)
+            await simulation.advance(by: .seconds(15))
+            let status = try await node.holdStatus()
+            #expect(status.interruptedRuns?.prefix(2).allSatisfy { $0.hasPrefix("$job/z") } == true)
+            #expect(status.omitsRuns == true)
         }
     }
 
@@ -185,6 +203,18 @@ struct HeldJobTests {
             if holds { try await node.holdFleet() } else { for id in 0..<3 { try await node.jobs.cancel("\(id)") } }
             await simulation.advance(by: .seconds(holds ? 12 : 1))
             #expect(receivers.running == 0)
+        }
+    }
+
+    @Test("a pause of a recurring job is refused while all nodes are drained")
+    func allDrained() async throws {
+        try await withReceivers(nodes: 1) { simulation, _ in
+            let node = try simulation.node(1)
+            try await node.jobs.create(Job("https://shop.example/report", .every(seconds: 10)), id: "r")
+            try await node.drainNode(NodeID(1))
+            await simulation.advance(by: .seconds(15))
+            let error = await #expect(throws: WorkflowError.self) { try await node.jobs.pause("r") }
+            #expect(error?.message.contains("all nodes are drained") == true)
         }
     }
 }

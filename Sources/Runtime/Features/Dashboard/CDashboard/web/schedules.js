@@ -8,7 +8,7 @@ import { badge, duration, moment, runLink, runsLink, table } from "./parts.js";
 const verbs = {
   trigger: [() => true, "Starts its workflow now, in addition to its scheduled times."],
   pause: [(schedule) => !schedule.paused, "It does not fire until it is resumed. Workflows that it started keep running."],
-  resume: [(schedule) => schedule.paused, "It fires again from now on. Missed firings are skipped."],
+  resume: [(schedule) => schedule.paused, "It fires again from now on. The times of the pause are skipped."],
 };
 
 export default {
