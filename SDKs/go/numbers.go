@@ -48,7 +48,7 @@ func withoutZeroFraction(token []byte) []byte {
 
 func unmarshalExactly(data []byte, target any) error {
 	value := reflect.ValueOf(target)
-	if value.Kind() != reflect.Pointer || !hasLongDigits(data) || !shapeOf(value.Type()).hasAny {
+	if value.Kind() != reflect.Pointer || !hasRunOfDigits(data, 16) || !shapeOf(value.Type()).hasAny {
 		return json.Unmarshal(data, target)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(data))
@@ -58,12 +58,12 @@ func unmarshalExactly(data []byte, target any) error {
 	return err
 }
 
-func hasLongDigits(data []byte) bool {
+func hasRunOfDigits(data []byte, length int) bool {
 	count := 0
 	for _, character := range data {
 		if count++; character < '0' || character > '9' {
 			count = 0
-		} else if count == 16 {
+		} else if count == length {
 			return true
 		}
 	}

@@ -159,6 +159,10 @@ func encodeOnBehalf[T any](s *session, value T, given any, subject string) ([]by
 	} else {
 		s.warnOfAltered(c, d, t, subject)
 	}
+	// A bare any stands for a reader with a type of its own.
+	if s != nil && d.text == roundedDecimal.text && t != typeOf[any]() {
+		s.warnOnce(literalWarning{t, d.text}, d.describe(subject))
+	}
 	return data, d, nil
 }
 
@@ -276,6 +280,8 @@ var lost = difference{changed, "", "its JSON lacks it or changes it; check the t
 
 // ifForeign completes advice that only the author of a type can follow.
 const ifForeign = "; if you cannot change the type, copy what you need into a type of your own"
+
+var roundedDecimal = difference{unreadable, "", "a float64 cannot hold its digits; declare json.Number instead of any"}
 
 var defaulted = difference{replaced, "", "nil becomes a default; remove omitempty or the default"}
 
@@ -533,9 +539,6 @@ func (c comparison) dynamic(a, b reflect.Value) difference {
 			return difference{unreadable, "", "a float64 cannot hold this integer; declare its type instead of any"}
 		}
 	}
-	if _, isFloat := b.Interface().(float64); isFloat && a.Type() == typeOf[json.Number]() && exceedsFloat(a.String()) {
-		return difference{unreadable, "", "a float64 cannot hold its digits; declare json.Number instead of any"}
-	}
 	if c.checksText || !shapeOf(a.Type()).isPlain {
 		data, _ := json.Marshal(a.Interface()) // It has been encoded before.
 		c.isInAny = true
@@ -547,5 +550,26 @@ func (c comparison) dynamic(a, b reflect.Value) difference {
 		data, _ := json.Marshal(a.Interface())
 		return lostUnless(string(data) == "null")
 	}
+	if count := countLongDecimals(a); count > 0 && countLongDecimals(b) < count {
+		return roundedDecimal
+	}
 	return difference{retyped, "", fmt.Sprintf("%v becomes %v; declare its type instead of any", a.Type(), b.Elem().Type())}
+}
+
+// countLongDecimals counts the numbers in a value's JSON that a float64 cannot hold.
+func countLongDecimals(v reflect.Value) (count int) {
+	if v.Type().PkgPath() == "" && v.Kind() <= reflect.Float64 {
+		return 0 // This spares the common scalars an encoding.
+	}
+	data, _ := json.Marshal(v.Interface()) // It has been encoded before.
+	// The longer side of the decimal point has at least half of the digits.
+	if !hasRunOfDigits(data, 9) {
+		return 0
+	}
+	for _, token := range stringOrNumber.FindAll(data, -1) {
+		if token[0] != '"' && exceedsFloat(string(token)) {
+			count++
+		}
+	}
+	return count
 }

@@ -79,6 +79,25 @@ func TestAResultThatWouldComeBackChangedIsRefusedByItsField(t *testing.T) {
 	})))
 }
 
+func TestALongDecimalAtAnyDepthOfAnAnyIsNotRoundedSilently(t *testing.T) {
+	const long = json.Number("1.123456789012345678")
+	must(t, second(runOnce(t, Config{}, func(w *Context) (None, error) {
+		for _, part := range []any{
+			[]map[string]any{{"p": long}}, []json.Number{long}, struct{ P json.Number }{long}, json.RawMessage(long),
+		} {
+			fails(t, second(Step(w, "rounded", constant(map[string]any{"p": part}))), ErrUnencodable, "digits")
+		}
+		for _, part := range []any{[]string{string(long)}, []int64{1<<60 + 1}, []float64{0.1 + 1e-17, 1e20}} {
+			must(t, second(Step(w, "kept", constant(map[string]any{"p": part}))))
+		}
+		return none, nil
+	})))
+	var log journal
+	take := NewWorkflow("take", 1, func(*Context, map[string]any) (None, error) { return none, nil })
+	must(t, second(take.Run(limited(t), openNode(t, Config{Log: log.log}, take), "r", map[string]any{"p": long})))
+	equal(t, strings.Count(log.String(), "cannot hold its digits"), 1)
+}
+
 func TestOrdinaryResultsAreNotRefused(t *testing.T) {
 	must(t, second(runOnce(t, Config{}, func(w *Context) (None, error) {
 		total := new(big.Int).Lsh(big.NewInt(1), 60)

@@ -254,7 +254,20 @@ final class RoundTrip {
             boolean isSame = definesEquals(type) ? a.equals(b) : a instanceof Throwable || text(a).equals(text(b));
             return isSame && !JdkValues.hidesState(a, b) ? JdkValues.ofEqual(a, b) : JdkValues.ofUnequal(a, b);
         }
-        return type == b.getClass() ? fields(a, b, seen).orWorse(ofAnonymous(a, b), "") : replacement(a, b);
+        return type == b.getClass() ? fields(a, b, seen).orWorse(ofAnonymous(a, b), "")
+                : replacement(a, b).orWorse(lostDigits(a, b), "");
+    }
+
+    /** Compares the decimals of a value whose parts cannot be paired with those of its copy. */
+    private Difference lostDigits(Object a, Object b) {
+        try {
+            Difference found = trees(mapper.valueToTree(a), mapper.valueToTree(b), Severity.UNREADABLE);
+            return found.exceeds(Severity.DECLARED)
+                    ? new Difference(found.severity, found.path, "it loses digits; declare its own class") : Difference.NONE;
+        } catch (IllegalArgumentException e) {
+            // Only its owner's serializer can write it. The change of its class is reported all the same.
+            return Difference.NONE;
+        }
     }
 
     /** An initializer alone loses nothing. The rest is only logged, since JSON may have what an override returns. */
@@ -430,6 +443,7 @@ final class RoundTrip {
         }
         if (b.size() > a.size() || b.size() < a.size() && missing > 0) return worst.orWorse(resized(a.size(), b.size()), "");
         if (unmatched.isEmpty()) return worst.orWorse(equalKeys(a.keySet(), others.keySet(), seen), "");
+        worst = worst.orWorse(lostDigits(a, b), "");
         return worst.orWorse(missing > 0 ? new Difference(Severity.DECLARED, "", "its keys change; declare their class")
                 : new Difference(Severity.IGNORED, "", "it loses a key whose value is null or empty;"
                         + " write it with @JsonInclude(content = ALWAYS), and declare the class of the keys"), "");

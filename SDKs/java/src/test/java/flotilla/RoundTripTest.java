@@ -228,6 +228,16 @@ class RoundTripTest {
     }
 
     @Test
+    void aDecimalAtAnyDepthOfAnObjectDoesNotLoseDigitsSilently() {
+        var amount = new BigDecimal("1.123456789012345678");
+        for (Object part : List.of(new Box<>(amount, 1), new BigDecimal[] {amount}, java.util.Optional.of(amount),
+                Map.of(1L, amount))) {
+            assertContains("it loses digits", refusal(TypeRef.mapOf(String.class, Object.class), Map.of("p", part)));
+        }
+        assertContains("Box becomes", warnings(Values.ANY, new Box<>(List.of(new BigDecimal("1.50"), 0.1f), 1)));
+    }
+
+    @Test
     void aTreeDoesNotLoseDigitsOrScaleSilently() {
         var type = TypeRef.of(JsonNode.class);
         var tree = JsonNodeFactory.instance.objectNode().put("a", 1L).put("b", 0.1f).put("c", new BigDecimal("1.5"));
