@@ -13,7 +13,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
-from . import _exit_hold
+from . import _exit_hold, _greenlets
 from ._client import Client, StartSettings
 from ._daemons import StepThread
 from ._encoding import Duration
@@ -120,7 +120,8 @@ class _LoopThread:
         own_loops.add(loop)
         # A few stuck calls of `to_thread` would fill the default pool. The import fails if the exit has begun.
         with contextlib.suppress(RuntimeError):
-            loop.set_default_executor(concurrent.futures.ThreadPoolExecutor(ABANDONED_MAX, "flotilla-pool"))
+            pool = concurrent.futures.ThreadPoolExecutor(ABANDONED_MAX, "flotilla-pool", _greenlets.end_at_fork)
+            loop.set_default_executor(pool)
 
         def serve() -> None:
             with asyncio.Runner(loop_factory=lambda: loop) as runner:

@@ -3,10 +3,12 @@
 import atexit
 import dis
 import itertools
+import os
 import sys
 import threading
 import traceback
 
+from . import _greenlets
 from ._encoding import warn
 
 
@@ -15,11 +17,15 @@ class StepThread(threading.Thread):
 
     def start(self) -> None:
         self._has_ended = threading.Event()
+        self._process = os.getpid()
         super().start()
 
     def run(self) -> None:
         try:
-            super().run()
+            _greenlets.end_at_fork()
+            # A greenlet may first be scheduled after a fork.
+            if os.getpid() == self._process:
+                super().run()
         finally:
             self._has_ended.set()
 

@@ -1,6 +1,5 @@
 """Gives steps the handling of database connections that Django's views get."""
 
-import asyncio
 import contextlib
 import functools
 import sys
@@ -40,16 +39,12 @@ async def _await(function: Callable[[], Any]) -> Any:
     async with sync.ThreadSensitiveContext() as context:
         try:
             return await function()
-        except asyncio.CancelledError:
+        finally:
             # The thread may be stuck in a query, and the context's end would wait for it.
             if executor := executors.pop(context, None):
                 with contextlib.suppress(RuntimeError):
                     executor.submit(close_connections)
                 executor.shutdown(wait=False)
-            raise
-        finally:
-            if context in executors:
-                await sync.sync_to_async(close_connections)()
 
 
 def close_connections() -> None:

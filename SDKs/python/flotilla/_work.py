@@ -281,6 +281,7 @@ class Work:
     async def request(self, kind: int, name: str = "", options: bytes = b"", payload: bytes = b"") -> bytes:
         """Makes a call on behalf of this work, from any loop."""
         if asyncio.get_running_loop() is not self.host.loop:
+            self.host.check_open()
             call = asyncio.run_coroutine_threadsafe(self.request(kind, name, options, payload), self.host.loop)
             return await asyncio.wrap_future(call)
         if self.is_answered:

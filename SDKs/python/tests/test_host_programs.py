@@ -602,3 +602,96 @@ def test_closing_does_not_wait_for_a_finished_thread_if_gevent_patches_after_the
     """
     finished = python(program, tmp_path)
     assert finished.stdout == "closed\n", finished.stderr
+
+
+def test_a_fork_under_gevent_does_not_continue_other_steps(tmp_path):
+    program = """
+        from gevent import monkey
+        monkey.patch_all()
+        import multiprocessing, threading, gevent, flotilla
+        waiting, released = threading.Event(), threading.Event()
+
+        @flotilla.step(at_most_once=True)
+        def charge() -> None:
+            waiting.set()
+            released.wait()
+            print("charged", flush=True)
+
+        def write():
+            released.set()
+            gevent.idle()
+            print("written", flush=True)
+
+        @flotilla.step
+        def render() -> None:
+            waiting.wait()
+            child = multiprocessing.get_context("fork").Process(target=write)
+            child.start()
+            child.join()
+            released.set()
+
+        @flotilla.workflow
+        async def order(renders: bool) -> None:
+            await (render() if renders else charge())
+
+        with flotilla.BlockingNode([order], memory=True) as node:
+            for run in [node.start(order, False), node.start(order, True)]:
+                run.result()
+    """
+    finished = python(program, tmp_path)
+    assert finished.stdout == "written\ncharged\n", finished.stderr
+
+
+def test_an_async_django_step_can_give_up_on_a_query_that_hangs(tmp_path):
+    program = """
+        import asyncio, threading, flotilla
+        from asgiref.sync import sync_to_async
+        from django.conf import settings
+        settings.configure()
+        import django.db
+        released = threading.Event()
+
+        @flotilla.step
+        async def query() -> str:
+            try:
+                return await asyncio.wait_for(sync_to_async(released.wait)(), 0.5)
+            except TimeoutError:
+                return "fallback"
+
+        @flotilla.workflow
+        async def report() -> str:
+            return await query()
+
+        with flotilla.BlockingNode([report], memory=True) as node:
+            try:
+                print(node.start(report).result(timeout=20))
+            finally:
+                released.set()
+    """
+    finished = python(program, tmp_path)
+    assert finished.stdout == "fallback\n", finished.stderr
+
+
+def test_a_call_from_a_forked_child_of_a_step_raises_stopped(tmp_path):
+    program = """
+        import asyncio, os, flotilla
+
+        @flotilla.step
+        def render() -> None:
+            if child := os.fork():
+                os.waitpid(child, 0)
+                return
+            try:
+                asyncio.run(asyncio.wait_for(flotilla.emit("progress", 1), 10))
+            except flotilla.Stopped:
+                print("stopped")
+
+        @flotilla.workflow
+        async def report() -> None:
+            await render()
+
+        with flotilla.BlockingNode([report], memory=True) as node:
+            node.start(report).result()
+    """
+    finished = python(program, tmp_path)
+    assert finished.stdout == "stopped\n", finished.stderr
