@@ -81,9 +81,9 @@ private struct BulkStart {
         let verb = action == .prune ? "delete" : name
         let what = "\(verb) \(number) \(number == "1" ? String(subject.rawValue.dropLast()) : subject.rawValue)"
         let unavailable = count.unavailableParts
-        if subject == .jobs, action == .cancel || action == .pause, !options.has("json") {
+        if subject == .jobs, [.cancel, .pause, .resume].contains(action), !options.has("json") {
             Terminal.writeLine(
-                "note: --all does not stop recurring jobs; see 'flotilla job list --recurring', and \(verb) each by its ID",
+                "note: --all does not \(action == .resume ? verb : "stop") recurring jobs; see 'flotilla job list --recurring', and \(verb) each by its ID",
                 to: .error)
         }
         if options.has("dry-run") || number == "0" {

@@ -6,7 +6,7 @@ import FlotillaValues
 extension RunExecution {
     /// Runs the user's function and records how it ended, unless it ended because it was stopped here.
     package func runFunction(_ definition: WorkflowDefinition) async {
-        let result: RunResult
+        var result: RunResult
         var plan: RetryPlan?
         do {
             let output = try await call(definition, input: try await input())
@@ -32,6 +32,14 @@ extension RunExecution {
             if case .success = result { try checkReturn() }
             if case .cancelled = result { try checkCancelledEnd() }
             try checkNewBranchErrors()
+            if let failure = abandonedCompensation {
+                switch result {
+                case .success, .cancelled: result = .failure(failure)
+                case .failure: break
+                }
+                plan = RetryPlan()
+                plan?.isCompensated = true
+            }
             try await finish(with: result, retryPlan: plan)
             report(result)
         } catch is CancellationError {

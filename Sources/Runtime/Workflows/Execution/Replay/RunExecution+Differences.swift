@@ -211,8 +211,28 @@ extension RunExecution {
         environment.logger.log(.warning, "run \(key): \(marker.warning ?? "")", metadata)
     }
 
+    /// The failure of a cancelled run whose accepted code has left a compensation unfinished. The run must neither
+    /// complete nor be retried, because part of its work is undone.
+    var abandonedCompensation: WorkflowFailure? {
+        guard cancel.isMade, recorded.isBaselineOfOperator else { return nil }
+        let dropped = state.withLock { state in
+            // Such code may have renamed its undo steps.
+            state.scheduler.cancellation.isObserved && state.failures.hasCompensated
+                ? [] : state.unclaimed.all(after: .min)
+        }
+        let hasUndo = dropped.filter(\.isEffect).map(\.key).contains { step in
+            let unfinished = recorded.progress[step]?.fingerprint ?? recorded.attempts[step]?.fingerprint
+            return Fingerprint.isUndo(recorded.steps[step]?.fingerprint ?? unfinished ?? 0)
+        }
+        let message = "the cancelled run had begun to compensate, and this code does not; undo the rest by hand"
+        return hasUndo ? WorkflowFailure(WorkflowError(.compensationFailed, message)) : nil
+    }
+
     /// Decides whether the function may return.
     func checkReturn() throws {
+        if cancel.isMade {
+            try checkCompensation("returns", accepting: "ends the run without the remaining undo steps")
+        }
         try checkCompensation("returns")
         try checkRace("returns")
         try checkOutlastedWait()

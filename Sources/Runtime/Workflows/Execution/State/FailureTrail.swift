@@ -47,6 +47,8 @@ struct FailureTrail {
         note(error, redo: RetryPlan(timers: [timer]))
     }
 
+    var hasCompensated: Bool { !compensations.isEmpty }
+
     mutating func noteCompensation(from firstStep: CompensationScope.FirstStep?) {
         compensations.append((tick(), firstStep))
     }

@@ -39,6 +39,34 @@ import Testing
         #expect(world.effects == ["charge", "refund"])
     }
 
+    @Test(
+        "a cancelled run that had begun to compensate fails after a rollback",
+        arguments: ["returns", "calls", "catches"])
+    func cancelledCompensation(end: String) async throws {
+        @Sendable func code(hasBug: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await context.compensating { scope in
+                    scope.undo("release") { try await $0.clock.sleep(for: .seconds(60)) }
+                    try await world.step("charge", context)
+                    scope.undo("refund") { _ in world.add("refund") }
+                    if hasBug { throw Semantics.Declined() }
+                }
+                guard end != "returns" else { return }
+                do { try await world.step("mail", context) } catch is WorkflowError where end == "catches" {}
+            }
+            return [workflow]
+        }
+        try await play(code(hasBug: true)) { simulation in
+            try await simulation.redeploy(code(hasBug: false))
+            try #require(try await pauseReason(simulation).contains("had begun to compensate"))
+            try await simulation.control("run", .cancel)
+            try await accept(simulation)
+            #expect(try await simulation.status() == .failed)
+            await #expect(throws: WorkflowError.self) { try await simulation.control("run", .retry) }
+        }
+        #expect(world.effects == ["charge", "refund"])
+    }
+
     @Test("a step in doubt is undone after a rollback, although the run was cancelled under code without it")
     func stepInDoubt() async throws {
         @Sendable func code(charges: Bool) -> [any RegisterableWorkflow] {
