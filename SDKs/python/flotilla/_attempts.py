@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
-from . import _django, _failures, _renames, _subtasks
+from . import _django, _failures, _renames, _sqlalchemy, _subtasks
 from . import _frames as frames
 from ._calls import Call
 from ._codec import Codec
@@ -74,6 +74,7 @@ class Attempt(Work):
             context.run(lambda: decimal.setcontext(decimal.getcontext().copy()))
         context.run(current.set, self)
         function, is_async = self.invocation.function, self.invocation.is_async
+        function = _sqlalchemy.managed(function, is_async)
         self.start(_django.managed(function, is_async), is_async, context, self.execution.number)
 
     def decline(self, has_started: bool = False) -> bool:

@@ -115,6 +115,19 @@ def dump(value: Any, by_alias: bool, omits_unset: bool, order: Callable[[Any], b
     return dumped
 
 
+def unset_default_of_patch(value: Any) -> str | None:
+    """Returns an unset field that `dump` writes, if the model looks like a patch."""
+    return next((name for name in _defaults_of_patch(value.__class__) if name not in value.model_fields_set), None)
+
+
+@functools.lru_cache(maxsize=1_024)
+def _defaults_of_patch(model: type) -> list[str]:
+    """A patch requires no field, and some of its defaults are None."""
+    fields = getattr(model, "model_fields", {})
+    others = [name for name, field in fields.items() if field.default is not None]
+    return [] if len(others) == len(fields) or any(field.is_required() for field in fields.values()) else others
+
+
 @functools.lru_cache(maxsize=1_024)
 def _has_sets(model: type) -> bool:
     return "set'" in repr(getattr(model, "__pydantic_core_schema__", ""))

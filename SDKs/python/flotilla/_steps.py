@@ -34,6 +34,7 @@ R = TypeVar("R")
 _CLEANUP_PATCH = "flotilla.cleanup-after-cancellation"
 _OWED_PATCH = "flotilla.cleanup-after-timeout"
 _SHAPES_MAX = 64
+_ANYIO_THREADS = "anyio._backends._asyncio"
 
 
 @dataclass(frozen=True)
@@ -157,7 +158,14 @@ class Step(Generic[P, R]):
         if type(loop) is Execution:
             if self._hazards.calls_left > 0:
                 warn_if_wrapped(self)
-            return self._record(loop, args, kwargs)
+            recorded = self._record(loop, args, kwargs)
+            # Python's warning of a call that is never awaited shows this name.
+            recorded.__qualname__ = self.name  # type: ignore[attr-defined]
+            return recorded
+        if self._is_async and loop is None and sys._getframe(1).f_globals.get("__name__") == _ANYIO_THREADS:
+            # Starlette takes a step for a plain function, and would drop the coroutine.
+            run = sys.modules["anyio"].from_thread.run
+            return run(functools.partial(self.function, *args, **kwargs))  # type: ignore[no-any-return]
         if self._is_async or loop is None:
             plain: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
             return plain

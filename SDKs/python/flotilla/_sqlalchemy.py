@@ -1,0 +1,47 @@
+"""Rolls back what a failed step has left open. A `scoped_session` would commit it in the thread's next step."""
+
+import asyncio
+import contextlib
+import functools
+import sys
+import weakref
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any
+
+#: The transactions that the current step has begun.
+_begun: ContextVar[weakref.WeakSet[Any] | None] = ContextVar("flotilla.transactions", default=None)
+
+
+def managed(function: Callable[[], Any], is_async: bool) -> Callable[[], Any]:
+    """Returns a `def` step's function with that handling, if the program uses SQLAlchemy's ORM."""
+    # Another thread may still be importing it.
+    if is_async or not hasattr(sys.modules.get("sqlalchemy.orm.events"), "SessionEvents"):
+        return function
+    _listen(sys.modules["sqlalchemy.orm.session"].Session)
+    return functools.partial(_call, function)
+
+
+@functools.cache
+def _listen(session_class: Any) -> None:
+    sys.modules["sqlalchemy.event"].listen(session_class, "after_transaction_create", _note)
+
+
+def _note(session: object, transaction: object) -> None:
+    # An `AsyncSession` can only be rolled back on its loop.
+    if (begun := _begun.get()) is not None and asyncio._get_running_loop() is None:
+        begun.add(transaction)
+
+
+def _call(function: Callable[[], Any]) -> Any:
+    begun: weakref.WeakSet[Any] = weakref.WeakSet()
+    _begun.set(begun)
+    try:
+        return function()
+    except BaseException:
+        for transaction in list(begun):
+            # The step's own error matters, and a lost connection has no transaction left.
+            with contextlib.suppress(Exception):
+                if transaction.session.get_transaction() is transaction:
+                    transaction.session.rollback()
+        raise
