@@ -108,11 +108,9 @@ func findEmptyLiteral(v reflect.Value, seen map[visit]bool) (d difference) {
 
 // hasZoneRules reports whether a time has a named location that is more than a fixed offset.
 func hasZoneRules(t time.Time) bool {
-	if location := t.Location(); location == time.UTC || location == time.Local {
-		return false
-	}
 	start, end := t.ZoneBounds()
-	return !start.IsZero() || !end.IsZero()
+	// Every time.Now() is local, so that location counts only if its offset changes again.
+	return !end.IsZero() || !start.IsZero() && t.Location() != time.Local
 }
 
 // isRewritten reports whether JSON has whitespace, or escapes that the recorded form may spell differently.

@@ -48,7 +48,11 @@ func TestATimeThatLosesTheRulesOfItsLocationIsLoggedOnce(t *testing.T) {
 	type meeting struct{ At []*time.Time }
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	must(t, err)
-	for location, count := range map[*time.Location]int{berlin: 1, time.UTC: 0, time.Local: 0, time.FixedZone("CET", 3600): 0} {
+	local := 0
+	if _, end := time.Now().ZoneBounds(); !end.IsZero() {
+		local = 1
+	}
+	for location, count := range map[*time.Location]int{berlin: 1, time.UTC: 0, time.Local: local, time.FixedZone("CET", 3600): 0} {
 		at := time.Now().In(location)
 		equal(t, strings.Count(logOfResult(t, meeting{[]*time.Time{&at}}), "at .At[0]: a time.Time"), count)
 	}

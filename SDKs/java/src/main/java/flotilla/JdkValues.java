@@ -3,6 +3,7 @@ package flotilla;
 import flotilla.RoundTrip.Difference;
 import flotilla.RoundTrip.Severity;
 import java.io.File;
+import java.lang.reflect.Method;
 import java.net.InetSocketAddress;
 import java.nio.ByteBuffer;
 import java.nio.file.Path;
@@ -62,6 +63,23 @@ final class JdkValues {
     static boolean hidesState(Object value, Object back) {
         return value instanceof Future || value instanceof Random
                 || value instanceof ByteBuffer one && back instanceof ByteBuffer other && one.order() != other.order();
+    }
+
+    /** Compares the codes and texts of two exceptions of one class, such as the state of an SQLException. */
+    static boolean losesDetail(Object value, Object back) {
+        for (Method getter : value.getClass().getMethods()) {
+            if (getter.getDeclaringClass().isAssignableFrom(Throwable.class) || getter.getParameterCount() > 0
+                    || !getter.getName().startsWith("get")) {
+                continue;
+            }
+            try {
+                Object detail = getter.invoke(value);
+                if (RoundTrip.isScalar(detail) && !detail.equals(getter.invoke(back))) return true;
+            } catch (ReflectiveOperationException e) {
+                // The user's code cannot read it either.
+            }
+        }
+        return false;
     }
 
     private static int offsetOf(Calendar time) {

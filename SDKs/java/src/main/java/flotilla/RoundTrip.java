@@ -251,6 +251,10 @@ final class RoundTrip {
             if (a instanceof AtomicReference<?> one && b instanceof AtomicReference<?> other) {
                 return compare(one.get(), other.get(), seen);
             }
+            if (a instanceof Throwable && JdkValues.losesDetail(a, b)) {
+                return new Difference(Severity.DECLARED, "",
+                        "JSON does not restore the details of a " + type.getSimpleName() + "; copy them into fields of your own");
+            }
             boolean isSame = definesEquals(type) ? a.equals(b) : a instanceof Throwable || text(a).equals(text(b));
             return isSame && !JdkValues.hidesState(a, b) ? JdkValues.ofEqual(a, b) : JdkValues.ofUnequal(a, b);
         }
@@ -565,6 +569,7 @@ final class RoundTrip {
         ignored.addAll(reading.getIgnoredPropertyNames());
         List<Field> fields = Fields.of(type, Object.class).stream()
                 .filter(field -> isState(field) && field.trySetAccessible()).toList();
+        fields.stream().filter(RoundTrip::isIgnoredByHelper).forEach(field -> ignored.remove(field.getName()));
         List<Getter> getters = new ArrayList<>();
         getters.add(new Getter("*", bean.findAnyGetter(), true, false));
         for (BeanPropertyDefinition property : bean.findProperties()) {
@@ -578,6 +583,16 @@ final class RoundTrip {
         List<Member> members = fields.stream().filter(field -> !ignored.contains(field.getName()))
                 .map(field -> new Member(field, written.contains(field.getName()))).toList();
         return new Bean(members, getters, definesEquals(type) && members.size() < Fields.of(type, Object.class).size());
+    }
+
+    /** Jackson ignores a whole property for one method, such as {@code isError()} beside a {@code String error}. */
+    private static boolean isIgnoredByHelper(Field field) {
+        if (field.getType() == boolean.class || field.getType() == Boolean.class) return false;
+        var accessors = Arrays.stream(field.getDeclaringClass().getDeclaredMethods())
+                .filter(method -> method.getName().replaceFirst("^(is|get)", "").equalsIgnoreCase(field.getName())).toList();
+        return accessors.size() > 1 && accessors.stream().allMatch(
+                method -> method.isAnnotationPresent(JsonIgnore.class) == (method.getReturnType() == boolean.class))
+                && accessors.stream().anyMatch(method -> method.getReturnType() == boolean.class);
     }
 
     private static boolean definesEquals(Class<?> type) {

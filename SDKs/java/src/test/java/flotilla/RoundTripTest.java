@@ -237,6 +237,38 @@ class RoundTripTest {
         assertContains("Box becomes", warnings(Values.ANY, new Box<>(List.of(new BigDecimal("1.50"), 0.1f), 1)));
     }
 
+    static final class Answer {
+        public int id;
+        private String error;
+
+        public String getError() {
+            return error;
+        }
+
+        public void setError(String error) {
+            this.error = error;
+        }
+
+        @JsonIgnore
+        public boolean isError() {
+            return error != null;
+        }
+    }
+
+    @Test
+    void anIgnoredHelperDoesNotExemptTheFieldOfItsName() {
+        var answer = new Answer();
+        assertEquals("", warnings(TypeRef.of(Answer.class), answer));
+        answer.setError("declined");
+        assertContains("at .error", refusal(TypeRef.of(Answer.class), answer));
+    }
+
+    @Test
+    void theLostStateOfAnSqlExceptionIsADifference() {
+        var found = new JacksonCodec().roundTrip.between(new java.sql.SQLException("dup", "23505"), new java.sql.SQLException("dup"));
+        assertContains("SQLException", found.text());
+    }
+
     @Test
     void aTreeDoesNotLoseDigitsOrScaleSilently() {
         var type = TypeRef.of(JsonNode.class);
