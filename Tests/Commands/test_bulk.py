@@ -57,3 +57,13 @@ class Bulk(FleetTest):
             self.cli.run("bulk", verb, operation)
             self.until(describe, status=status)
         self.assertTrue(self.listed("slow-", "--status", "running"))
+
+    def test_a_stop_names_the_open_operation_that_would_undo_it(self):
+        self.start_runs("undone-", ["signal"], count=150)
+        words = ["--all", "--id-prefix", "undone-", "--yes"]
+        self.cli.run("workflow", "pause", *words)
+        operation = self.cli.json("workflow", "resume", *words, "--rate", 1, "--detach")["id"]
+        self.addCleanup(self.cli.run, "bulk", "cancel", operation)
+        self.addCleanup(self.cli.run, "fleet", "resume")
+        for stop in [["fleet", "hold"], ["workflow", "pause", *words]]:
+            self.until_equal(lambda stop=stop: f"bulk cancel {operation}" in self.cli.run(*stop).errors, True)

@@ -1,4 +1,5 @@
 import FlotillaAPI
+import FlotillaFeatures
 import FlotillaIO
 import FlotillaValues
 
@@ -39,6 +40,7 @@ enum FleetCommands {
             progress.line("Steps or services are still finishing on node \(busy).")
         }
         nameRuns(in: status, progress)
+        defer { BulkCommands.warnOfRestarts(client) }
         guard let unreachable = nodes(status["unreachableNodes"]) else { return }
         progress.line(
             "Node \(unreachable) did not answer, and stops as soon as it learns of the hold. Its steps may be cut off too."

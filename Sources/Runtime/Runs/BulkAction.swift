@@ -120,7 +120,8 @@ package struct BulkOrder: Codable, Sendable {
             case .pause: run.status == .paused || change.isApplied(to: run)
             // A run that has paused or failed again is not changed a second time.
             case .resume:
-                run.status != .paused && !run.hasUnfinishedCleanup || run.intervention?.requestedAt ?? 0 > began
+                run.status != .paused && !run.hasUnfinishedCleanup
+                    || max(run.intervention?.requestedAt ?? 0, run.formerPauseAt) > began
             case .retry: !run.isFailure || run.finishedAt ?? .max >= began
             case .signal: change.isApplied(to: run)
             case .prune: false

@@ -241,7 +241,7 @@ package struct Run: Sendable {
         set { changeInterruption { $0.pausedOwner = newValue } }
     }
 
-    /// The start of the last pause that was resumed, or 0. From `FeatureLevel.release4` on.
+    /// The start of the last pause that was resumed, the time of a repeated pause, or 0. From `FeatureLevel.release4` on.
     var formerPauseAt: Int64 {
         get { interruption?.formerPauseAt ?? 0 }
         set { changeInterruption { $0.formerPauseAt = newValue } }

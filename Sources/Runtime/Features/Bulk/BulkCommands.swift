@@ -1,4 +1,4 @@
-import FlotillaAPI
+package import FlotillaAPI
 package import FlotillaIO
 import FlotillaRuns
 import FlotillaValues
@@ -61,6 +61,27 @@ package enum BulkCommands {
             let id = options.arguments[0]
             guard !id.isEmpty else { throw options.fail("the ID is empty") }
             show(try APIClient.parse(try APIClient(options).send("POST", path(id) + "/\(action)").body), options)
+        }
+    }
+
+    /// Names the open operations that would undo a stop. A stop does not select the paused and failed runs that they
+    /// have yet to reach.
+    package static func warnOfRestarts(_ client: APIClient) {
+        // An outage of the list must neither prevent nor delay the stop.
+        var client = client
+        client.timeLimit = .seconds(3)
+        let page = try? client.get("/v1/bulk-operations", query: [("limit", "\(HTTPAPI.listLimitMax)")])
+        if page?.unavailableParts.isEmpty != true {
+            Terminal.writeLine(
+                "warning: an open resume or retry could undo this; check 'flotilla bulk list'", to: .error)
+        }
+        for operation in page?["operations"]?.elements ?? [] where operation["finishedAt"] == nil {
+            func cell(_ name: String) -> String { operation[name]?.cell ?? "" }
+            guard ["resume", "retry"].contains(cell("action")) else { continue }
+            Terminal.writeLine(
+                "warning: a \(cell("status")) operation has yet to \(cell("action")) \(cell("subject")) (\(cell("selection"))), "
+                    + "even during a hold; to keep them stopped, run 'flotilla bulk cancel \(cell("id"))', "
+                    + "and then pause or end those that it has reached", to: .error)
         }
     }
 

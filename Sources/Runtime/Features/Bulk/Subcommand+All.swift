@@ -86,6 +86,7 @@ private struct BulkStart {
                 "note: --all does not \(action == .resume ? verb : "stop") recurring jobs; see 'flotilla job list --recurring', and \(verb) each by its ID",
                 to: .error)
         }
+        if [.cancel, .terminate, .pause].contains(action) { BulkCommands.warnOfRestarts(client) }
         if options.has("dry-run") || number == "0" {
             if options.has("json") {
                 Terminal.writeJSON(count)

@@ -127,7 +127,8 @@ extension WorkflowRouter {
         case .trigger: try await send(.trigger)
         case .pause:
             try await send(.pause(note: reason))
-            try await forOccurrences(of: id, [.running, .parked], stoppingBy: .pause) {
+            // A repeated pause keeps its reason, and holds off an open bulk resume.
+            try await forOccurrences(of: id, [.running, .parked, .paused], stoppingBy: .pause) {
                 try await controlRun($0.workflowID, .pause, reason: Self.pausedTogether)
             }
         case .resume:

@@ -172,7 +172,7 @@ extension FleetFacts {
 
     private var hold: [FleetProblem] {
         guard view.state.isHeld else { return [] }
-        let message = "the fleet is on hold, and runs no steps, jobs, schedules or services"
+        let message = "the fleet is on hold, and starts no steps, jobs, schedules or services"
         return [FleetProblem(.fleetHeld, .warning, subject: "fleet", message)]
     }
 

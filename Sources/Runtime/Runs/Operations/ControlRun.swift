@@ -172,6 +172,10 @@ extension WorkflowState {
                 run.traps = nil
             }
             if owner == nil || newerType(ofObject: run, key) != nil { assign(run.sequence) }
+        case (.pause, .paused) where context.featureLevel >= FeatureLevel.release4 && context.ownerEpoch == 0:
+            // This keeps an earlier bulk operation from resuming the run.
+            update(key) { $0.formerPauseAt = context.time }
+            return OperationResult(wasDone: true)
         case (.retry, .failed): try retry(key, context)
         case (.retry, let status) where status.isFinished && run.isTimedOut: try retry(key, context)
         case (.cancel, .cancelled), (.terminate, .terminated), (.pause, .paused), (.resume, .running),

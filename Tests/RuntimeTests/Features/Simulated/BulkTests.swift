@@ -350,4 +350,19 @@ struct BulkTests {
             #expect(try await node.describe("loop").info.status == .running)
         }
     }
+
+    @Test("a repeated pause keeps an earlier operation from resuming the run")
+    func pausedMeanwhile() async throws {
+        try await withSimulation(seed: 1, nodes: 1, workflows: Self.workflows) { simulation in
+            let node = try simulation.node(1)
+            try await fill(Self.adding, 8, node)
+            try await node.start(Self.looping, id: "loop", input: 0)
+            _ = try await node.bulk.wait(for: node.bulk.start(request(.pause, rate: 100)).id)
+            let id = try await node.bulk.start(request(.resume, rate: 1)).id
+            await simulation.advance(by: .seconds(2))
+            try await node.control("loop", .pause)
+            #expect(try await node.bulk.wait(for: id).done == 8)
+            #expect(try await node.describe("loop").info.status == .paused)
+        }
+    }
 }

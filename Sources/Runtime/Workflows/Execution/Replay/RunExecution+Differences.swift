@@ -224,7 +224,7 @@ extension RunExecution {
             let unfinished = recorded.progress[step]?.fingerprint ?? recorded.attempts[step]?.fingerprint
             return Fingerprint.isUndo(recorded.steps[step]?.fingerprint ?? unfinished ?? 0)
         }
-        let message = "the cancelled run had begun to compensate, and this code does not; undo the rest by hand"
+        let message = "undo the rest by hand: the cancelled run had begun to compensate, and this code does not"
         return hasUndo ? WorkflowFailure(WorkflowError(.compensationFailed, message)) : nil
     }
 

@@ -58,8 +58,10 @@ import Testing
         }
         try await play(code(hasBug: true)) { simulation in
             try await simulation.redeploy(code(hasBug: false))
-            try #require(try await pauseReason(simulation).contains("had begun to compensate"))
             try await simulation.control("run", .cancel)
+            try await simulation.control("run", .resume)
+            await simulation.advance(by: .seconds(2))
+            try #require(try await pauseReason(simulation).contains("had begun to compensate"))
             try await accept(simulation)
             #expect(try await simulation.status() == .failed)
             await #expect(throws: WorkflowError.self) { try await simulation.control("run", .retry) }
