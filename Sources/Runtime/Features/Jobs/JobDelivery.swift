@@ -141,7 +141,7 @@ struct JobDelivery {
     ) async throws -> DeliveryDesk.Exchange? {
         let environment = context.execution.environment
         guard let leader = environment.context.tools.get(LeaderDelivery.self) else {
-            return try await desk.deliver(delivery, request)
+            return try await desk.deliver(delivery, request, declined: declined)
         }
         return try await leader.deliver(delivery, of: context.execution, request, declined: declined)
     }

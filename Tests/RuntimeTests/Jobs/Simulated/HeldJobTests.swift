@@ -217,4 +217,26 @@ struct HeldJobTests {
             #expect(error?.message.contains("all nodes are drained") == true)
         }
     }
+
+    @Test("the requests that have waited for a quorum keep their rate", arguments: [false, true])
+    func rateAfterOutage(isByLeader: Bool) async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = {
+            $0.jobs.perSecondEach = 1
+            if isByLeader { $0.jobs.sender = .leader }
+        }
+        try await withReceivers(nodes: 3, configure: configure) { simulation, receivers in
+            for number in 0..<75 {
+                try await simulation.node(1).jobs.create(Job("https://shop.example/\(number)"), id: "j\(number)")
+            }
+            for node in [2, 3] { simulation.crash(node) }
+            await simulation.advance(by: .seconds(25))
+            for node in [2, 3] { simulation.restart(node) }
+            for _ in 0..<20 {
+                let before = receivers.arrivals.count
+                await simulation.advance(by: .seconds(1))
+                #expect(receivers.arrivals.count - before <= 8)
+            }
+            #expect(receivers.arrivals.count > 12)
+        }
+    }
 }

@@ -48,17 +48,38 @@ package final class DeliveryDesk: Sendable {
     }
 
     /// Waits for a turn, and lets `request` be sent.
-    /// - Parameter request: made when its turn has come, as it bears the time.
+    /// - Parameters:
+    ///   - request: made when its turn has come, as it bears the time.
+    ///   - declined: called when a request was made and not sent.
     /// - Returns: nil where there was no room, or no turn for long: the job is put off.
     /// - Throws: `CancellationError`.
     func deliver(
-        _ delivery: DeliveryGate.Delivery, _ request: () async throws -> OutgoingRequest
+        _ delivery: DeliveryGate.Delivery, _ request: () async throws -> OutgoingRequest, declined: () -> Void = {}
     ) async throws -> Exchange? {
-        guard let ticket = try await turn(delivery, within: Self.waitMax) else { return nil }
-        var exchange: Exchange?
-        defer { end(ticket, isUp: exchange?.isUp) }
-        exchange = try await send(request())
-        return exchange
+        var mayLapse = true
+        while let ticket = try await turn(delivery, within: Self.waitMax) {
+            var exchange: Exchange?
+            defer { end(ticket, isUp: exchange?.isUp) }
+            if let outgoing = try await prepare(request, mayLapse: &mayLapse) {
+                exchange = try await send(outgoing)
+                return exchange
+            }
+            declined()
+        }
+        return nil
+    }
+
+    /// Makes a request that has its turn. Requests that wait for a quorum would exceed the rate by leaving together, so
+    /// such a turn lapses. It does so only once, because a slow group must still deliver.
+    /// - Returns: nil if the request needs another turn.
+    func prepare(_ request: () async throws -> OutgoingRequest, mayLapse: inout Bool) async throws -> OutgoingRequest? {
+        let start = loop.now
+        let outgoing = try await request()
+        guard mayLapse, start.duration(to: loop.now) > .seconds(1),
+            state.withLock({ $0.gate.limits.perSecondEach }) != nil
+        else { return outgoing }
+        mayLapse = false
+        return nil
     }
 
     /// Sends a request that has its turn.

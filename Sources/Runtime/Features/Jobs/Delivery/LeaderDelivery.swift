@@ -103,11 +103,16 @@ package struct LeaderDelivery: Sendable {
     ) async throws -> DeliveryDesk.Exchange? {
         let end = desk.loop.now.advanced(by: DeliveryDesk.waitMax)
         let group = execution.environment.group
+        var mayLapse = true
         // The turn at this node's own gate bounds how many requests it offers to the leader at a time.
         while desk.loop.now < end, let ticket = try await desk.turn(delivery, within: desk.loop.now.duration(to: end)) {
             var isUp: Bool?
             defer { desk.end(ticket, isUp: isUp) }
-            var job = SendJob(delivery, try await request())
+            guard let outgoing = try await desk.prepare(request, mayLapse: &mayLapse) else {
+                declined()
+                continue
+            }
+            var job = SendJob(delivery, outgoing)
             job.owner = SendJob.Owner(group: group, workflowID: execution.key.workflowID.text, epoch: execution.epoch)
             let reply = try await offer(job, in: group)
             if let exchange = reply?.exchange {
