@@ -103,6 +103,13 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         {
             state.update(key) { $0.relations?.isClosedByParent = false }
         }
+        // The operator may have cleaned up by hand, so no later resume may do it again.
+        if action == .terminate, state.runs.read(key, { $0.hasUnfinishedCleanup }) == true {
+            state.transition(key) { run in
+                run.intervention?.reason = reason
+                run.note(WorkflowDeed.Kind(action), context)
+            }
+        }
         return try state.control(workflowID, action, reason: reason, isInOrder: isInOrder, context)
     }
 }

@@ -527,6 +527,22 @@ struct InterruptedCleanupTests {
         }
     }
 
+    @Test("a termination abandons unfinished cleanup")
+    func abandoned() async throws {
+        let payment = payment { _ in throw Samples.Refusal() }
+        try await simulate([payment]) { simulation in
+            let node = try simulation.node(1)
+            let options = StartOptions(timeout: .seconds(2), gracePeriod: .seconds(3))
+            try await node.start(payment, id: "r", input: 0, options: options)
+            await simulation.advance(by: .seconds(10))
+            try #require(try await node.describe("r").info.reason?.hasSuffix("unfinished") == true)
+            try await node.control("r", .terminate)
+            for action in [WorkflowAction.resume, .retry] {
+                await #expect(throws: WorkflowError.self) { try await node.control("r", action) }
+            }
+        }
+    }
+
     @Test("a bulk operation continues unfinished cleanup only on request", arguments: [BulkAction.resume, .retry])
     func unfinishedInBulk(action: BulkAction) async throws {
         let isDown = Lock(true)
