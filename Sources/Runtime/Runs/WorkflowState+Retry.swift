@@ -130,13 +130,14 @@ extension Run {
         status.isFinished && isRetainedAsFailure && (hasUnfinishedCleanup || retryPlan?.isCompensated != true)
     }
 
-    /// Whether the run cleans up with this child. A shielded one may outlive it.
+    /// Whether the run cleans up with this child, which may outlive it.
     package func cleansUp(with link: RunRelations.Parent) -> Bool {
         guard link.runID == runID else { return false }
-        guard !status.isFinished, let child = relations?.children[link.child] else {
-            return isMarked(.shielded, link.child)
+        if let child = relations?.children[link.child] {
+            return isCleanup(child: link.child, startedAt: child.startedAt)
         }
-        return isCleanup(child: link.child, startedAt: child.startedAt)
+        let start = link.execution == execution && !isMarked(.sentEarlier, link.child) ? steps[link.child] : nil
+        return isCleanup(child: link.child, startedAt: start?.recordedAt ?? .min)
     }
 
     var planForRetry: RetryPlan? {

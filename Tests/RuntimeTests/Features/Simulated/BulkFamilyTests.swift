@@ -93,6 +93,24 @@ struct BulkFamilyTests {
         }
     }
 
+    @Test("a cancellation spares the cleanup that has outlived its parent, and no earlier child")
+    func abandonedCleanup() async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, context in
+            _ = try await context.child(QueueSamples.held, id: "charge", input: 0, whenParentEnds: .abandon)
+            do { return try await context.receive(QueueSamples.go) } catch {
+                _ = try await context.child(QueueSamples.held, id: "refund", input: 0, whenParentEnds: .abandon)
+                throw error
+            }
+        }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order, QueueSamples.held]) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(order, id: "p", input: 0, options: StartOptions(timeout: .seconds(2)))
+            await simulation.advance(by: .seconds(5))
+            let operation = try await node.bulk.wait(for: node.bulk.start(BulkRequest(.cancel, WorkflowFilter())).id)
+            #expect(operation.done == 1 && operation.failures.map(\.id) == ["refund"])
+        }
+    }
+
     @Test("a cancellation spares a shielded child of a run that is failing")
     func shieldedCleanup() async throws {
         let order = Workflow<Int, Int>("order", version: 1) { _, context in
