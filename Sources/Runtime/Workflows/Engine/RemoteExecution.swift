@@ -120,7 +120,11 @@ extension WorkflowEngine {
         // A lease is adopted even if this node would execute the run itself.
         guard let queue = environment.context.queue(of: execution.recorded.type) ?? execution.recorded.lease?.queue,
             let dispatcher
-        else { return execution }
+        else {
+            // A drain can come before the function has begun.
+            execution.state.withLock { $0.lifecycle.isFunctionHere = true }
+            return execution
+        }
         let wakeCount = state.withLock { $0.running[execution.key]?.wakeCount ?? 0 }
         let remote = dispatcher.dispatch(
             execution.recorded, execution.key, to: queue, wakeCount: wakeCount, in: environment)

@@ -41,12 +41,14 @@ extension RunExecution {
     /// From here on, the execution records nothing and delivers nothing.
     package func end(isTerminated: Bool) {
         var abandonsSteps = false
+        // A drain can reach a worker before its function has begun.
+        let isOnWorker = remoteOwner != nil
         let (waiters, handlers) = state.withLock { state in
             if !state.isOver, !isDryRun, state.lifecycle.isFunctionHere, state.scheduler.hasRunningLocalStep {
                 (abandonsSteps, state.lifecycle.hasAbandonedSteps) = (true, true)
             }
             if !state.isOver, state.lifecycle.isDraining || state.lifecycle.mismatch != nil,
-                state.lifecycle.isFunctionHere
+                state.lifecycle.isFunctionHere || isOnWorker
             {
                 state.lifecycle.hasStoppedInOrder = !state.scheduler.hasRunningLocalStep
             }

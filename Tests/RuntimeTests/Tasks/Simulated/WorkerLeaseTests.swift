@@ -2,6 +2,7 @@ import Flotilla
 import FlotillaIO
 import FlotillaRaft
 import FlotillaRouting
+import FlotillaRuns
 import FlotillaSimulation
 import Testing
 
@@ -456,6 +457,28 @@ struct WorkerLeaseTests {
             try await simulation.ask { try await $0.resumeFleet() }
             await simulation.advance(by: .seconds(20))
             #expect(ledger.withLock { $0.count } == 2 && repeated.isEmpty)
+        }
+    }
+
+    @Test("a drain that overtakes the start of a function puts no step in doubt", arguments: [false, true])
+    func drainBeforeStart(isOnWorker: Bool) async throws {
+        let order = Workflow<Int, Int>("order", version: 1) { _, _ in 0 }
+        try await withSimulation(seed: 1, nodes: 1, workflows: [order]) { simulation in
+            let (node, key) = (try simulation.node(1), RunKey(defaultNamespace, "r"))
+            _ = try await node.start(order, id: "r", input: 0).result()
+            let router = try await node.router
+            let engine = try await router.engines.engine(of: router.directory.home(of: "r"))
+            let run = try await engine.recordedRun(key)
+            let execution =
+                isOnWorker
+                ? RunExecution(
+                    key: key, recorded: run, environment: engine.environment,
+                    mode: .worker(BodyOwner(refersObject: false)))
+                : RunExecution(key: key, recorded: run, environment: engine.environment)
+            if !isOnWorker { _ = engine.listener(for: execution) }
+            execution.drain(for: .hold)
+            execution.end(isTerminated: false)
+            #expect(execution.hasStoppedInOrder)
         }
     }
 
