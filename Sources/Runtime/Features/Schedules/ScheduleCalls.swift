@@ -163,6 +163,10 @@ extension WorkflowRouter {
                 _ = try await perform(PruneRun(id: id), on: id)
             } catch let error as WorkflowError where error.code == .wrongState {
                 // It had ended before, or still has to start what fired last; then it is removed some time later.
+                guard try await awaitDeliveries(from: id) else {
+                    throw WorkflowError(
+                        .unavailable, "schedule '\(name)' is deleted, but its last firing may still start a run")
+                }
             }
         }
     }

@@ -206,7 +206,9 @@ extension ScheduleKeeper {
             // Only from `FeatureLevel.release4` on. Waiting in the outbox would keep commands unanswered.
             try await postpone(firing)
             (state.isUpgraded, state.problem) = (true, error.description)
-            try await report("a firing waits for the limit of --max-running, --max-running-of or --max-jobs")
+            try await report(
+                "a firing waits for the limit of --max-running, --max-running-of, --max-jobs, --max-memory or --max-requests"
+            )
         } catch let error as WorkflowError where error.code != .cancelled {
             // Started before, by a backfill, or not to be started: the next firing may be.
             state.skipped += 1

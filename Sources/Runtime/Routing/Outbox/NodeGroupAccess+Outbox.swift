@@ -28,11 +28,12 @@ extension NodeGroupAccess: OutboxAccess {
         } catch let error as WorkflowError where error.code.isFinal {
             return DeliveryOutcome(error)
         } catch let error as WorkflowError
-            where error.code == .tooManyWorkflows && delivery.type == scheduleTypeName
+            where [.tooManyWorkflows, .overloaded].contains(error.code) && delivery.type == scheduleTypeName
             && core.featureLevel.agreed >= FeatureLevel.release4
         {
-            // A schedule retries by itself.
-            return DeliveryOutcome(error)
+            // A schedule retries by itself, so that a pause or a deletion also stops this firing.
+            guard case .startChild = delivery.message.content else { throw error }
+            return DeliveryOutcome(WorkflowError(.tooManyWorkflows, error.message))
         }
     }
 

@@ -6,6 +6,7 @@ import Testing
 @testable import FlotillaFeatures
 @testable import FlotillaFleet
 @testable import FlotillaNode
+@testable import FlotillaRouting
 @testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
@@ -132,6 +133,22 @@ struct ScheduleOverlapTests {
             }
             await simulation.advance(by: .seconds(90))
             #expect(try await node.schedule("s").queued == 0)
+        }
+    }
+
+    @Test("a firing that an overloaded node has refused ends with its schedule")
+    func overloaded() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.admission.requests = 1 }
+        try await withSimulation(seed: 1, nodes: 1, workflows: Samples.all, configure: configure) { simulation in
+            let node = try simulation.node(1)
+            try await node.createSchedule("s", schedule("quick", every: 10, .allow))
+            try await node.running().engines.context.gate.admit(1) {
+                await simulation.advance(by: .seconds(15))
+                #expect(try await node.changeSchedule("s", .pause(note: "")).queued == 1)
+                try await node.deleteSchedule("s")
+            }
+            await simulation.advance(by: .seconds(60))
+            #expect(try await node.router.list(WorkflowFilter(type: "quick"), after: nil, limit: 1).runs.isEmpty)
         }
     }
 

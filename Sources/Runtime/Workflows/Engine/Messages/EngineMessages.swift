@@ -133,11 +133,13 @@ extension WorkflowEngine {
         return try await proposing(
             .send(
                 MessageOperation.Sending(
-                    workflowID: id, box: box, value: encoded, sender: sender, number: number)))
+                    workflowID: id, box: box, value: encoded, sender: sender, number: number)),
+            // Pausing a schedule is one way to relieve an overloaded fleet.
+            isAdmitted: isChange && value.count <= 4_096)
     }
 
-    private func proposing(_ operation: MessageOperation) async throws -> OperationResult {
-        try await admitting(operation.payloadBytes) { [environment] in
+    private func proposing(_ operation: MessageOperation, isAdmitted: Bool = false) async throws -> OperationResult {
+        try await admitting(isAdmitted ? nil : operation.payloadBytes) { [environment] in
             do {
                 return try environment.result(
                     of: try await environment.client.propose(
