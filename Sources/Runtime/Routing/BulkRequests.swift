@@ -38,12 +38,13 @@ package struct ActOnRun: RunRequest {
         case .cancel: try await engine.cancel(id, by: order)
         case .terminate: try await engine.control(id, .terminate, reason: order.reason)
         case .pause: try await engine.control(id, .pause, reason: order.reason)
-        case .resume: _ = try await engine.control(id, .resume, reason: order.reason, accepts: order.accepts == true)
-        case .retry:
+        case .resume, .retry:
             do {
-                try await engine.control(id, .retry, reason: order.reason)
+                _ =
+                    try await order.action == .resume
+                    ? engine.resume(id, by: order) : engine.control(id, .retry, reason: order.reason)
             } catch let error as WorkflowError where error.code == .wrongState {
-                // The retry of its parent may have reopened it since the check.
+                // An operator may have paused it since the check, or the retry of its parent may have reopened it.
                 guard try await verdict(engine) == .alreadyDone else { throw error }
                 return .alreadyDone
             }

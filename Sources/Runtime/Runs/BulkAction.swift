@@ -119,9 +119,7 @@ package struct BulkOrder: Codable, Sendable {
             case .terminate: run.status == .terminated
             case .pause: run.status == .paused || change.isApplied(to: run)
             // A run that has paused or failed again is not changed a second time.
-            case .resume:
-                run.status != .paused && !run.hasUnfinishedCleanup
-                    || max(run.intervention?.requestedAt ?? 0, run.formerPauseAt) > began
+            case .resume: run.status != .paused && !run.hasUnfinishedCleanup || run.wasStopped(after: began)
             case .retry: !run.isFailure || run.finishedAt ?? .max >= began
             case .signal: change.isApplied(to: run)
             case .prune: false

@@ -17,6 +17,8 @@ extension WorkflowOperation {
         package var isInOrder = false
         /// With `cancel`, from `FeatureLevel.release4` on: see `RunRelations.cancelsChildrenFrom`.
         package var cancelsChildrenFrom: Int64 = 0
+        /// With `resume`, from `FeatureLevel.release4` on: a run that was paused after this time stays paused.
+        package var orderedAt: Int64 = 0
 
         package init(workflowID: String, action: WorkflowAction, reason: String, accepts: Bool = false) {
             (self.workflowID, self.action, self.reason, self.accepts) = (workflowID, action, reason, accepts)
@@ -40,12 +42,13 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         writer.bool(5, isAnnouncement)
         writer.bool(6, isInOrder)
         writer.signed(7, cancelsChildrenFrom)
+        writer.signed(8, orderedAt)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var (workflowID, reason) = ("", "")
         var action: WorkflowAction?
-        var cancelsChildrenFrom: Int64 = 0
+        var (cancelsChildrenFrom, orderedAt): (Int64, Int64) = (0, 0)
         var (accepts, isAnnouncement, isInOrder) = (false, false, false)
         while let field = try reader.next() {
             switch field {
@@ -56,13 +59,14 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
             case 5: isAnnouncement = try reader.bool()
             case 6: isInOrder = try reader.bool()
             case 7: cancelsChildrenFrom = try reader.signed()
+            case 8: orderedAt = try reader.signed()
             default: throw reader.unknownField(in: "controlRun")
             }
         }
         guard let action else { throw WireError(.invalidValue, "an action on a run that this version does not know") }
         self.init(workflowID: workflowID, action: action, reason: reason, accepts: accepts)
         (self.isAnnouncement, self.isInOrder) = (isAnnouncement, isInOrder)
-        self.cancelsChildrenFrom = cancelsChildrenFrom
+        (self.cancelsChildrenFrom, self.orderedAt) = (cancelsChildrenFrom, orderedAt)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -74,6 +78,9 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
                 .staleOwner, "run \(run.runID) is in epoch \(run.epoch), the command came from \(context.ownerEpoch)")
         }
         let key = RunKey(context.namespace, workflowID)
+        if orderedAt != 0, state.runs.read(key, { $0.wasStopped(after: orderedAt) }) == true {
+            throw Refused(.wrongState, "workflow '\(workflowID)' was stopped after this resume was ordered")
+        }
         state.cancelChildren(of: key, from: cancelsChildrenFrom)
         if isAnnouncement {
             guard state.runs.outline(key) != nil else { throw state.absence(of: key) }
@@ -106,7 +113,7 @@ extension WorkflowOperation.ControlRun: ReplicatedOperation {
         // The operator may have cleaned up by hand, so no later resume may do it again.
         if action == .terminate, state.runs.read(key, { $0.hasUnfinishedCleanup }) == true {
             state.transition(key) { run in
-                run.intervention?.reason = reason
+                run.abandonCleanup(reason: reason)
                 run.note(WorkflowDeed.Kind(action), context)
             }
         }
@@ -200,4 +207,9 @@ extension WorkflowState {
         return isLive(owner)
             && (run.hasOutdatedExecution ? !executor.capabilities.isEmpty : executor.capabilities.contains(run.type))
     }
+}
+
+extension Run {
+    /// Whether a pause or a termination has come after a time.
+    func wasStopped(after time: Int64) -> Bool { max(intervention?.requestedAt ?? 0, formerPauseAt) > time }
 }

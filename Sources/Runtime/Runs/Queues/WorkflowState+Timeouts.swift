@@ -126,6 +126,11 @@ extension Run {
             && intervention?.reason.hasSuffix(Self.unfinishedSuffix) == true
     }
 
+    /// Clears `hasUnfinishedCleanup`, even if the operator has copied the engine's reason.
+    mutating func abandonCleanup(reason: String) {
+        intervention?.reason = reason.hasSuffix(Self.unfinishedSuffix) ? reason + " and abandoned" : reason
+    }
+
     /// Whether an open run can only finish its cancellation, and no longer continue as if it had none.
     fileprivate var isInCleanup: Bool {
         cancellation != nil && (!isStoppedByTimeout || planWithoutCancellation(isCutOff: true).isCompensated)

@@ -28,6 +28,16 @@ extension WorkflowEngine {
         return try await apply(operation, to: id)
     }
 
+    /// Resumes a run for a bulk operation.
+    package func resume(_ id: String, by order: BulkOrder) async throws -> WorkflowInfo {
+        var control = WorkflowOperation.ControlRun(
+            workflowID: id, action: .resume, reason: order.reason, accepts: order.accepts == true)
+        if environment.context.featureLevel.agreed >= FeatureLevel.release4 {
+            control.orderedAt = order.filter.createdBefore ?? 0
+        }
+        return try await apply(.controlRun(control), to: id)
+    }
+
     package func move(_ id: String, to target: WorkflowTarget) async throws -> WorkflowInfo {
         let run = try await recordedRun(RunKey(defaultNamespace, id))
         guard !run.type.name.hasPrefix("$") else {

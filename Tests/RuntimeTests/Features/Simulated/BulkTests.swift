@@ -8,6 +8,7 @@ import Testing
 @testable import FlotillaFleet
 @testable import FlotillaJobs
 @testable import FlotillaNode
+@testable import FlotillaRouting
 @testable import FlotillaRuns
 @testable import FlotillaValues
 @testable import FlotillaWorkflows
@@ -362,6 +363,25 @@ struct BulkTests {
             await simulation.advance(by: .seconds(2))
             try await node.control("loop", .pause)
             #expect(try await node.bulk.wait(for: id).done == 8)
+            #expect(try await node.describe("loop").info.status == .paused)
+        }
+    }
+
+    @Test("a pause that commits between an operation's check and its resume holds")
+    func pausedAfterCheck() async throws {
+        try await withSimulation(seed: 1, nodes: 1, workflows: Self.workflows) { simulation in
+            let node = try simulation.node(1)
+            try await node.start(Self.looping, id: "loop", input: 0)
+            try await node.control("loop", .pause)
+            await simulation.advance(by: .seconds(1))
+            var order = BulkOrder(action: .resume, filter: WorkflowFilter(), reason: "", signal: nil)
+            order.filter.createdBefore = try await node.router.core.loop.wallNow.nanoseconds
+            await simulation.advance(by: .seconds(1))
+            async let paused = node.control("loop", .pause)
+            await simulation.advance(by: .microseconds(1))
+            let reply = try await node.router.perform(ActOnRun(id: "loop", runID: nil, order: order), on: "loop")
+            _ = try await paused
+            #expect(reply == .alreadyDone)
             #expect(try await node.describe("loop").info.status == .paused)
         }
     }
