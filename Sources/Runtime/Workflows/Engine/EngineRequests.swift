@@ -143,7 +143,11 @@ extension WorkflowEngine {
         try addOptions(of: request.start, to: &start)
         setLimits(of: &start)
         // A bulk operation is how an operator relieves an overloaded fleet.
-        let bytes = InternalID.isBulkOperation(id) ? nil : input.count + (start.signal?.value.count ?? 0)
+        var bytes = InternalID.isBulkOperation(id) ? nil : input.count + (start.signal?.value.count ?? 0)
+        // A schedule takes a refusal as proof that its firing has not started, although a reply may have been lost.
+        if let parent = start.parent, InternalID.isInternal(parent.workflowID), try await repetition(of: start) != nil {
+            bytes = nil
+        }
         let result = try await admitting(bytes) { [environment, start] in
             if let turn = environment.context.turn(for: request.start) { try await environment.context.wait(for: turn) }
             do {

@@ -152,6 +152,24 @@ struct ScheduleOverlapTests {
         }
     }
 
+    @Test("an overloaded node recognizes a firing that it has started already")
+    func overloadedRepetition() async throws {
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.admission.requests = 1 }
+        try await withSimulation(seed: 1, nodes: 1, workflows: Samples.all, configure: configure) { simulation in
+            let node = try simulation.node(1)
+            let input = schedule("quick", every: 10, .allow).input.canonicalBytes
+            let parent = RunRelations.Parent(
+                workflowID: "$schedule/s", runID: RunID(high: 1, low: 2), execution: 1,
+                child: StepKey("firing", 0))
+            let start = WorkflowStart("quick", version: 1, input: input, parent: parent)
+            let first = try await node.router.start(start, id: "f")
+            let second = try await node.running().engines.context.gate.admit(1) {
+                try await node.router.start(start, id: "f")
+            }
+            #expect(second.runID == first.runID)
+        }
+    }
+
     @Test("new times count the overdue firings as skipped")
     func droppedOverdue() async throws {
         try await Samples.run { simulation, node in
