@@ -115,4 +115,7 @@ extension Run {
 extension RecordKey {
     /// Whether it is a step or a child of the user's.
     package var isEffect: Bool { kind == .step && (!key.name.text.hasPrefix("$") || ChildKey.isStart(key)) }
+
+    /// Whether it is one of those, or a signal to a run.
+    package var isEffectOrSignal: Bool { isEffect || kind == .step && key.name.text.hasPrefix("$signal/") }
 }

@@ -26,7 +26,7 @@ extension Run {
     var lastEffectAt: Int64 {
         var latest = Int64.min
         steps.visit {
-            if RecordKey(.step, $0).isEffect || $0.name.text.hasPrefix("$signal/") {
+            if RecordKey(.step, $0).isEffectOrSignal {
                 latest = max(latest, $1.recordedAt)
             }
         }

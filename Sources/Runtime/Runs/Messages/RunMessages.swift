@@ -214,6 +214,14 @@ package struct RunMessages: Sendable {
         end(ask, with: .message(number), at: time)
     }
 
+    /// A time at or after the run's last record when an ask took its message. Earlier versions have not stored one.
+    package func timeOfTaking(_ ask: StepKey) -> Int64? {
+        guard let known = asks[ask], case .message(let number)? = known.outcome,
+            let time = messages[StepKey(ask.name.text, number)]?.takenAt, time > known.recordedAt
+        else { return nil }
+        return time
+    }
+
     package mutating func end(_ ask: StepKey, with outcome: Ask.Outcome, at time: Int64) {
         var known = asks[ask] ?? Ask(recordedAt: time)
         known.outcome = outcome

@@ -13,6 +13,8 @@ public final class CompensationScope: Sendable {
         var arguments: [UInt8]?
         /// The keyed step right before its registration.
         var follows: ByteText?
+        /// See `Fingerprint.unknownUndo(rank:)`.
+        var rank: UInt64 = 0
         var body: @Sendable (StepContext) async throws -> Void
     }
 
@@ -23,6 +25,7 @@ public final class CompensationScope: Sendable {
     }
 
     private let undos = Lock<[Undo]>([])
+    private let registered = Lock<[String: UInt64]>([:])
     private let outer: CompensationScope?
     private let prefix: String
     fileprivate let firstStep = Lock<FirstStep?>(nil)
@@ -40,6 +43,7 @@ public final class CompensationScope: Sendable {
         var undo = undo
         if undo.key == nil, undo.arguments == nil { undo.follows = keyedStep.withLock { $0 } }
         undos.withLock { [undo] in $0.append(undo) }
+        if undo.key == nil, undo.arguments == nil { registered.withLock { [undo] in $0[undo.name, default: 0] += 1 } }
     }
 
     func note(_ step: FirstStep) {
@@ -88,13 +92,22 @@ public final class CompensationScope: Sendable {
         outer?.commit()
     }
 
+    /// The number of undo steps of each name in this scope and those around it.
+    private var registeredCounts: [String: UInt64] {
+        registered.withLock { $0 }.merging(outer?.registeredCounts ?? [:], uniquingKeysWith: +)
+    }
+
     /// The last first; once.
     fileprivate func take() -> [Undo] {
         var taken = undos.withLock { exchange(&$0, with: []) }
         // A loop over a dictionary has another order in each replay, so its steps' keys tell its undo steps apart.
         let counts = Dictionary(taken.map { ($0.name, 1) }, uniquingKeysWith: +)
-        for index in taken.indices where counts[taken[index].name] != 1 {
-            if let step = taken[index].follows { taken[index].arguments = Array(step.text.utf8) }
+        var ranks = taken.isEmpty ? [:] : outer?.registeredCounts ?? [:]
+        for (index, undo) in taken.enumerated() {
+            if counts[undo.name] != 1, let step = undo.follows { taken[index].arguments = Array(step.text.utf8) }
+            guard undo.key == nil else { continue }
+            taken[index].rank = ranks[undo.name] ?? 0
+            ranks[undo.name] = taken[index].rank + 1
         }
         return taken.reversed()
     }
@@ -189,7 +202,7 @@ extension WorkflowContext {
         let call = StepCall(
             name: undo.name, key: try undo.key?.get(), policy: undo.policy, runs: undo.runs,
             mayOverlap: execution.semantics == .v2,
-            arguments: undo.arguments, undoCause: cause)
+            arguments: undo.arguments, undoCause: cause, undoRank: undo.rank)
         do {
             try await step(call, discarding: undo.body)
         } catch let error as WorkflowError where error.code == .cancelled && execution.semantics == .v1 {

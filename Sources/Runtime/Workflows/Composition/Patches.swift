@@ -61,35 +61,10 @@ extension RunExecution {
         } else {
             claim(RecordKey(.step, step))
             state.withLock { $0.matcher.claim(RecordKey(.step, step)) }
+            markRollback(of: step.name, hasEnded: true)
         }
         state.withLock { $0.patches[step.name] = answer }
         return answer.isTaken
-    }
-
-    /// Call this before a new step starts. A rollback cannot be told from a retired patch until the patch returns.
-    func markMissingPatches(until position: Int64) {
-        for patch in state.withLock({ $0.unclaimed.missingPatches(until: position) }) {
-            let marker = ReplayMarker(.unpatched, patch)
-            if recorded.steps[marker.key] == nil, state.withLock({ $0.markers.insert(marker).inserted }) {
-                record(marker)
-            }
-        }
-    }
-
-    /// Pauses the run if a new call may be the new side of a patch whose old side ran during a rollback.
-    func checkRestoredPatches(before call: RecordKey) throws {
-        guard state.withLock({ $0.unclaimed.hasRollback }) else { return }
-        for name in state.withLock({ $0.patches.keys.map(\.text) }).sorted() {
-            let marker = ReplayMarker(.unpatched, RecordKey(.step, StepKey(name, 0)))
-            guard let time = recorded.steps[marker.key]?.recordedAt,
-                let step = state.withLock({ $0.unclaimed.firstEffect(after: time) })
-            else { continue }
-            throw pause(
-                "code without the patch '\(name.dropFirst(StepKey.patchPrefix.count))' has run step \(step.key), and this "
-                    + "code starts step \(call.key) without having called that one",
-                remedy: "deploy the code without the patch",
-                accepting: "starts the call, so that the run may take both sides of the patch")
-        }
     }
 
     /// Does not wait. No call starts before a taken patch is committed, so that older code cannot run the other side too.

@@ -30,6 +30,7 @@ extension RunExecution {
         do {
             try checkMatches()
             if case .success = result { try checkReturn() }
+            if case .failure = result { try checkEnd("fails") }
             if case .cancelled = result { try checkCancelledEnd() }
             try checkNewBranchErrors()
             if let failure = abandonedCompensation {

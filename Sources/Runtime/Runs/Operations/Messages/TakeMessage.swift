@@ -55,9 +55,9 @@ extension MessageOperation.Take: ReplicatedOperation {
                 guard !isDue || run.semantics == .v1 else { return result }
                 // The place of a message is its arrival, whenever the body asks for it.
                 let place = run.lastPlace == 0 ? context.time : message.sentAt
-                // A fork needs to know which steps had ended when the function asked for an answer.
-                let isAnswer = box.kind == .awakeable && context.featureLevel >= FeatureLevel.release4
-                let askedAt = isAnswer ? max(place, run.lastPlace) : nil
+                // A fork and a replay need to know which steps had ended when the function took the message.
+                let earliest = box.kind == .awakeable || place == .max ? place : place + 1
+                let askedAt = context.featureLevel >= FeatureLevel.release4 ? max(earliest, run.lastPlace) : nil
                 run.withMessages { $0.take(next, for: ask, at: place, askedAt: askedAt) }
                 run.noteReceipt(context)
                 result.messages = MessageResult(receipt: run.messages?.receipt(of: ask))

@@ -32,6 +32,8 @@ package struct StepCall {
 
     /// For an undo step, the error that it compensates for.
     var undoCause: (any Error)?
+    /// See `Fingerprint.unknownUndo(rank:)`.
+    var undoRank: UInt64 = 0
 
     var keyedName: String { key.map { "\(name)[\($0)]" } ?? name }
 }
@@ -90,7 +92,7 @@ extension RunExecution {
         let name = scope.name(call.keyedName)
         if !call.mayOverlap { try begin("step", name, counter: .steps) }
         defer { if !call.mayOverlap { finish("step", name) } }
-        let step = try stepKey(name, arguments: call.arguments, isUndo: call.undoCause != nil)
+        let step = try stepKey(name, arguments: call.arguments, isUndo: call.undoCause != nil, rank: call.undoRank)
         let record = RecordKey(.step, step)
         var hasOutcome = false
         defer { if call.arguments != nil || call.undoCause != nil { close(record, hasOutcome: hasOutcome) } }
@@ -128,6 +130,7 @@ extension RunExecution {
             let error = error(of: failed, at: step, call, thrown)
             if isCancelled, isCancellation(error), !scope.isShielded { noteObservation() }
             noteFailure(error, of: step, failed.failure)
+            if !scope.isShielded, scope.handledError == nil { state.withLock { $0.unclaimed.noteRecordedFailure() } }
             if failed.failure != .stepOfCancelledRun || failed.effort.attempt > 1 || recorded.isMarked(.cutOff, step) {
                 call.didFail?()
             }

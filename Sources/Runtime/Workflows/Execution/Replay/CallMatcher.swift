@@ -123,7 +123,7 @@ struct CallMatcher {
     /// Later visits of a key replace earlier ones.
     private static func visitRecords(of run: Run, _ visit: (RecordKey, Record) -> Void) {
         func step(_ key: StepKey, _ fingerprint: UInt64, _ time: Int64, isUnfinished: Bool = false) {
-            let fingerprint = fingerprint == Fingerprint.unknownUndo ? 0 : fingerprint
+            let fingerprint = Fingerprint.isUnknownUndo(fingerprint) ? 0 : fingerprint
             visit(RecordKey(.step, key), Record(fingerprint: fingerprint, time: time, isUnfinished: isUnfinished))
         }
         for (key, progress) in run.progress where progress.begunAt != 0 {
@@ -154,7 +154,7 @@ struct CallMatcher {
         add(
             RecordKey(.step, key),
             Record(
-                fingerprint: step.fingerprint == Fingerprint.unknownUndo ? 0 : step.fingerprint, time: step.recordedAt))
+                fingerprint: Fingerprint.isUnknownUndo(step.fingerprint) ? 0 : step.fingerprint, time: step.recordedAt))
     }
 
     /// Call this once, after all archived steps were added.

@@ -8,7 +8,10 @@ enum Fingerprint {
     private static let bytesMax = 8 << 10
 
     /// Stands for an undo step whose function and arguments are unknown. It equals no call's fingerprint.
-    static let unknownUndo: UInt64 = 1
+    /// - Parameter rank: how many such steps of its name its scopes have registered before it.
+    static func unknownUndo(rank: UInt64) -> UInt64 { rank << 2 | 1 }
+    static func isUnknownUndo(_ fingerprint: UInt64) -> Bool { fingerprint & 3 == 1 }
+
     /// Marks the record of a patch whose caller did not wait for it.
     static let immediatePatch: UInt64 = 4
 

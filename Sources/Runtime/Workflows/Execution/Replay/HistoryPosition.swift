@@ -8,6 +8,8 @@ import FlotillaValues
 struct HistoryPosition {
     /// Counts steps and waits. A new `now` or checkpoint has no marker, and must not move this.
     private(set) var ofWaits = Int64.min
+    /// Counts steps, timers and conditions.
+    private(set) var withoutReceipts = Int64.min
     /// Counts all records.
     private(set) var ofRecords = Int64.min
     /// Also counts an added wait for a message or a condition, if that is the latest outcome. It may be an old wait that
@@ -51,6 +53,7 @@ struct HistoryPosition {
         ofRecords = max(ofRecords, place.time)
         guard kind != .record else { return }
         ofWaits = max(ofWaits, place.time)
+        if place.kind != .receipt { withoutReceipts = max(withoutReceipts, place.time) }
         if place.kind == .receipt, place.key.occurrence > 0 { ofRepeatedWaits = max(ofRepeatedWaits, place.time) }
         (ofAllWaits, ofAddedStep) = (ofWaits, .min)
     }

@@ -42,11 +42,15 @@ extension RunExecution {
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
         try checkRace("starts \(call.kind) \(call.key)")
         try checkNewBranchErrors()
-        if call.isEffect { try checkRestoredPatches(before: call) }
+        if call.isEffectOrSignal { try checkRestoredPatches("starts step \(call.key)") }
         guard let later else {
+            if call.isEffectOrSignal {
+                try checkAnnouncedContinuation("starts step \(call.key)")
+                if !mutated(.ignoresPatchMarkers) { try checkSkippedPatch("starts step \(call.key)") }
+            }
             try checkRetried(call, madeAt: position)
             markBypassedCalls()
-            if call.isEffect { markMissingPatches(until: position) }
+            if call.isEffectOrSignal { markMissingPatches(until: position) }
             return markIfAccepted(call, madeAt: position)
         }
         // A loop over a set makes its keyed steps in any order.
@@ -74,6 +78,7 @@ extension RunExecution {
                     + "removed, or its keys or its order have changed", accepting: "runs the step again")
         }
         try admit(call, before: later, hasEffect: hasEffect)
+        if call.isEffectOrSignal { markMissingPatches(until: position) }
     }
 
     /// Pauses a strict run for a call that is new before a record, and marks it as added in any other.
@@ -195,7 +200,10 @@ extension RunExecution {
                     ?? $0.unclaimed.firstAddedEffect(after: start, until: $0.scheduler.waitedUntil)
                     ?? (hasFailedSince ? $0.unclaimed.firstExemptEffect(after: $0.scheduler.position.ofWaits) : nil)
             }), laterRecord == nil
-        else { return }
+        else {
+            guard let later = recordBeforeCleanup else { return }
+            throw pause(afterError: WorkflowFailure(error), before: later, "would compensate")
+        }
         try checkFailedBranch()
         throw pause(
             "this code would compensate without having called the recorded step \(step.key), and so without its undo "
@@ -220,12 +228,23 @@ extension RunExecution {
             state.scheduler.cancellation.isObserved && state.failures.hasCompensated
                 ? [] : state.unclaimed.all(after: .min)
         }
-        let hasUndo = dropped.filter(\.isEffect).map(\.key).contains { step in
-            let unfinished = recorded.progress[step]?.fingerprint ?? recorded.attempts[step]?.fingerprint
-            return Fingerprint.isUndo(recorded.steps[step]?.fingerprint ?? unfinished ?? 0)
-        }
+        let hasUndo = dropped.contains { $0.isEffect && Fingerprint.isUndo(recorded.fingerprint(of: $0.key)) }
         let message = "undo the rest by hand: the cancelled run had begun to compensate, and this code does not"
         return hasUndo ? WorkflowFailure(WorkflowError(.compensationFailed, message)) : nil
+    }
+
+    private func checkAnnouncedContinuation(_ action: @autoclosure () -> String) throws {
+        guard state.withLock({ $0.unclaimed.has(RecordKey(.step, .continuing(0))) }) else { return }
+        throw pause(
+            "the run had begun to continue as new, and this code \(action()) instead",
+            accepting: "drops that continuation")
+    }
+
+    /// Decides whether the function may fail or continue as new, after the end of its history.
+    func checkEnd(_ action: String) throws {
+        try checkCompensation(action, accepting: "skips the remaining undo steps")
+        try checkRestoredPatches(action)
+        try checkSkippedPatch(action)
     }
 
     /// Decides whether the function may return.
@@ -237,15 +256,10 @@ extension RunExecution {
         try checkRace("returns")
         try checkOutlastedWait()
         try checkDroppedMessages(isContinuing: false)
+        try checkRestoredPatches("returns")
+        try checkAnnouncedContinuation("returns")
         let later = laterRecord
-        if let marker = state.withLock({
-            $0.unclaimed.patchBeforeDroppedStep ?? $0.unclaimed.unfinishedPatch(in: recorded)
-        }) {
-            throw pause(
-                "the run took the patch '\(marker.name.text.dropFirst(StepKey.patchPrefix.count))', and this code returns "
-                    + "without it and without a call after it", remedy: "deploy the code that has the patch",
-                accepting: "skips the rest of the patch")
-        }
+        try checkSkippedPatch("returns")
         guard let later else { return }
         notes?.note(loss: "this code returns before the recorded \(later.kind) \(later.key)")
         guard isStrict else { return warn(ReplayMarker(.skipped, later)) }
@@ -268,9 +282,9 @@ extension RunExecution {
     /// Call this when a step takes a record from before the replay's position. That record may lie inside a patch.
     func checkPatches(before call: RecordKey, recordedAt time: Int64) throws {
         // A loop over a set takes its records in any order.
-        guard !call.key.hasKey,
-            let marker = state.withLock({ $0.matcher.hasJumps ? nil : $0.unclaimed.patch(around: call, at: time) })
-        else { return }
+        guard !call.key.hasKey, state.withLock({ !$0.matcher.hasJumps }) else { return }
+        try checkRestoredPatches(taking: call, recordedAt: time, "later")
+        guard let marker = state.withLock({ $0.unclaimed.patch(around: call, at: time) }) else { return }
         throw pause(
             "the run took the patch '\(marker.name.text.dropFirst(StepKey.patchPrefix.count))', and this code lacks it and "
                 + "calls step \(call.key) later than it was recorded", remedy: "deploy the code that has the patch",
@@ -318,10 +332,20 @@ extension RunExecution {
             accepting: "gives the call that cancellation")
     }
 
+    /// A record that an error has made the function skip. The outcome of recorded cleanup moves the position past it.
+    private var recordBeforeCleanup: RecordKey? {
+        guard !isCancelled, !Task.isCancelled, !isContinuing, !hasRecordAhead else { return nil }
+        return state.withLock {
+            $0.matcher.hasJumps ? nil : $0.unclaimed.firstBeforeCleanup(in: recorded, at: $0.scheduler.position.ofWaits)
+        }
+    }
+
     /// Pauses the run if its function has failed before the end of the history.
     /// - Returns: whether it did.
     func pausesForEarlyFailure(_ error: any Error) -> Bool {
-        guard !isOver, let later = recordAfterError, !mutated(.failsDuringReplay) else { return false }
+        guard !isOver, let later = recordAfterError ?? recordBeforeCleanup, !mutated(.failsDuringReplay) else {
+            return false
+        }
         _ = pause(afterError: WorkflowFailure(error), before: later, "would fail")
         return true
     }
@@ -330,7 +354,7 @@ extension RunExecution {
     func checkContinuation() throws {
         try checkDroppedMessages(isContinuing: true)
         try checkNewBranchErrors()
-        guard let later = laterRecord ?? stepBehindAcceptance else { return }
+        guard let later = laterRecord ?? stepBehindAcceptance else { return try checkEnd("continues as new") }
         record(Self.earlyContinuation, beforeStop: true)
         throw pause(
             "this code continues as new before the recorded \(later.kind) \(later.key)",
@@ -357,9 +381,10 @@ extension RunExecution {
             if case .failure(let failure)?? = notes?.end.value, failure.type == Self.undecodableInputType {
                 throw pause("the run's input does not decode: \(failure.message)", accepting: "fails the run")
             }
-            if case .failure(let failure)?? = notes?.end.value, let later = recordAfterError {
+            if case .failure(let failure)?? = notes?.end.value, let later = recordAfterError ?? recordBeforeCleanup {
                 throw pause(afterError: failure, before: later, "would fail")
             }
+            if case .failure?? = notes?.end.value { try checkEnd("fails") }
             if case .cancelled?? = notes?.end.value { try checkCancelledEnd() }
             if case .success?? = notes?.end.value { try checkReturn() }
             for call in state.withLock({ $0.scheduler.unresolved }) {

@@ -48,14 +48,15 @@ extension RunExecution {
     /// Returns the key of a step, a child's start or a signal. Call `close` when that call returns.
     /// - Parameter arguments: describe the call; nil for a closure.
     /// - Throws: `CancellationError` if the run is paused or replayed instead.
-    func stepKey(_ name: String, arguments: [UInt8]?, isUndo: Bool = false) throws -> StepKey {
+    func stepKey(_ name: String, arguments: [UInt8]?, isUndo: Bool = false, rank: UInt64 = 0) throws -> StepKey {
         guard let arguments, usesFingerprints else {
-            let isUndo = isUndo && followsRelease4
+            let stamp = isUndo && followsRelease4 ? Fingerprint.unknownUndo(rank: rank) : nil
             let step = state.withLock { state in
                 let step = state.names.next(name, .steps)
-                state.matcher.claim(RecordKey(.step, step), stamp: isUndo ? Fingerprint.unknownUndo : nil)
+                state.matcher.claim(RecordKey(.step, step), stamp: stamp)
                 return step
             }
+            if recorded.lastPlace != 0 { try checkRank(ofUndo: step, stamp ?? 0) }
             if step.occurrence > 0, recorded.timers.count > 0 { try checkPoll(step) }
             return step
         }
@@ -77,6 +78,16 @@ extension RunExecution {
             "the call '\(name)' was recorded with the token of the awakeable \(swapped), and now has a later one's token",
             remedy: "create the awakeables in the recorded order", accepting: "lets this code get another call's answer"
         )
+    }
+
+    /// Undo steps run in reverse order, so one that is registered last shifts the records of all others of its name.
+    private func checkRank(ofUndo step: StepKey, _ stamp: UInt64) throws {
+        guard case let known = recorded.fingerprint(of: step), known != stamp, Fingerprint.isUnknownUndo(known),
+            state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.step, step)) })
+        else { return }
+        throw pause(
+            "the run has begun the undo step \(step), and this code registers more or fewer undo steps of that name",
+            accepting: "matches them by position, so one may be skipped or repeated")
     }
 
     /// Returns the awakeable with whose token a call is recorded, if the call now has another one of that name.
@@ -176,6 +187,9 @@ extension RunExecution {
         case .take(let key, let marker, let match):
             if match == .byPosition {
                 state.withLock { $0.unclaimed.noteTaken(RecordKey(kind, key), at: $0.scheduler.position.ofRecords) }
+                if kind == .step, let time = state.withLock({ $0.unclaimed.time(of: RecordKey(kind, key)) }) {
+                    try checkRestoredPatches(taking: RecordKey(kind, key), recordedAt: time, "with other arguments")
+                }
             }
             if let marker { record(marker) }
             return key
@@ -266,5 +280,12 @@ extension RunExecution {
                 .recordStep(address, key, value: try environment.codec.encode(value)))
         }
         return try result.recordedValue.map(readable) ?? value
+    }
+}
+
+extension Run {
+    /// The fingerprint of a step that has begun, or 0.
+    func fingerprint(of step: StepKey) -> UInt64 {
+        steps[step]?.fingerprint ?? progress[step]?.fingerprint ?? attempts[step]?.fingerprint ?? 0
     }
 }

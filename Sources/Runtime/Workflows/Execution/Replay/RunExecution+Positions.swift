@@ -194,15 +194,22 @@ extension RunExecution {
             accepting: "delivers that message again")
     }
 
-    /// Whether a strict run took this wait's message before an outcome that the function has got already. A step that was left
+    /// Whether the run took this wait's message before an outcome that the function has got already. A step that was left
     /// out before that outcome may be one of a loop over a set.
     private func isLate(_ ask: StepKey) -> Bool {
-        guard let time = takenAt(ask) else { return false }
+        guard let time = takenAt(ask) ?? timeIfRemoved(ask) else { return false }
         return state.withLock { state in
             state.hasPassedInOrder(time)
                 && state.unclaimed.firstEffect(after: .min)
                     == state.unclaimed.firstEffect(after: state.scheduler.position.ofWaits)
         }
+    }
+
+    /// When a wait took its message, if the call may be the next recorded wait of that name. Otherwise it has only moved.
+    private func timeIfRemoved(_ ask: StepKey) -> Int64? {
+        guard let time = recorded.messages?.timeOfTaking(ask), time > recorded.replayBaseline else { return nil }
+        let next = RecordKey(.receipt, StepKey(ask.name.text, ask.occurrence + 1))
+        return state.withLock { time < $0.scheduler.position.withoutReceipts && $0.unclaimed.has(next) ? time : nil }
     }
 
     /// When a strict run took the message of a wait, if that is recorded.

@@ -51,6 +51,9 @@ struct UnclaimedRecords {
     /// The latest such error, until the function claims another record.
     private(set) var latestBranchError: String?
 
+    /// The times around the latest recorded calls, if an error may have led the function to them as its cleanup.
+    private var unwinding: (start: Int64, end: Int64)?
+
     /// The calls that took a record by position right after such a marker, by that marker.
     private var replacements: [StepKey: RecordKey] = [:]
 
@@ -63,6 +66,7 @@ struct UnclaimedRecords {
     var isEmpty: Bool {
         times.isEmpty && patches.isEmpty && undos.isEmpty && timeouts.isEmpty && values.isEmpty && exempt.isEmpty
             && open.isEmpty && (interruptions.isEmpty && failedBranch == nil && !hasRollback || passed.isEmpty)
+            && (!hasRollback || addedEffects.isEmpty)
     }
     var hasTimeouts: Bool { !timeouts.isEmpty }
 
@@ -159,7 +163,8 @@ struct UnclaimedRecords {
         }
         // An added call stands before older records, so its time proves nothing. Code that is rolled back lacks that call.
         for call in dropped?.isEmpty != false ? HistoryPosition(run).added : [] {
-            if let time = times.removeValue(forKey: call), call.isEffect, undos[call] == nil, run.steps[call.key] != nil
+            if let time = times.removeValue(forKey: call), undos[call] == nil,
+                hasRollback ? call.isEffectOrSignal : call.isEffect && run.steps[call.key] != nil
             {
                 addedEffects[call] = time
             }
@@ -188,6 +193,8 @@ struct UnclaimedRecords {
 
     /// Whether a record is unclaimed, even if the position has passed it.
     func has(_ record: RecordKey) -> Bool { times[record] != nil || passed[record] != nil }
+
+    func time(of record: RecordKey) -> Int64? { times[record] ?? passed[record] }
 
     /// Call this before a call claims a record that it differs from. An accepted difference stays exempt in later replays.
     /// - Returns: whether the difference counts.
@@ -316,6 +323,12 @@ struct UnclaimedRecords {
         Self.earliest(of: steps(after: position).filter { $0.value <= end && $0.key.isEffect })
     }
 
+    /// The earliest unclaimed step, child or signal from the rollback of a patch.
+    func firstOldSide(after start: Int64, until end: Int64) -> RecordKey? {
+        Self.earliest(of: steps(after: start).filter { $0.value < end && $0.key.isEffectOrSignal })
+            ?? firstAddedEffect(after: start, until: end)
+    }
+
     func firstAddedEffect(after start: Int64, until end: Int64) -> RecordKey? {
         Self.earliest(of: addedEffects.filter { start < $0.value && $0.value <= end })
     }
@@ -342,6 +355,28 @@ struct UnclaimedRecords {
     private func steps(after position: Int64) -> [RecordKey: Int64] {
         let left = position < passedUntil ? times.merging(passed) { time, _ in time } : times
         return left.filter { $0.key.kind == .step && $0.value > position }
+    }
+
+    /// Call this before a step or a wait claims its record. Any step may be cleanup, because not every language shows that.
+    mutating func noteCall(_ call: RecordKey, at position: Int64, isStep: Bool, isShielded: Bool) {
+        if !isShielded, !isStep || !has(call) { unwinding = nil }
+        guard isStep || isShielded, undos[call] == nil, let time = time(of: call) else { return }
+        unwinding = (unwinding?.start ?? position, time)
+    }
+
+    /// A recorded failure explains the error that follows it.
+    mutating func noteRecordedFailure() { unwinding = nil }
+
+    /// The earliest record that the function has left out on its way to that cleanup.
+    func firstBeforeCleanup(in run: Run, at position: Int64) -> RecordKey? {
+        guard let (start, end) = unwinding, !hasKeyedStep(before: end) else { return nil }
+        return [passed, times].lazy.compactMap { records in
+            Self.earliest(
+                of: records.filter { record, time in
+                    let time = record.kind == .receipt ? run.messages?.timeOfTaking(record.key) ?? .max : time
+                    return start <= time && time < min(end, position) && !record.key.isPatchMarker
+                })
+        }.first
     }
 
     mutating func noteFailedBranch(_ error: String, at position: Int64) {
@@ -382,7 +417,9 @@ struct UnclaimedRecords {
     /// Returns the earliest patch before a position that the code has not asked for, if a step after that position is unclaimed.
     func firstPatch(until position: Int64) -> StepKey? {
         guard let patch = Self.earliest(of: patches.filter { $0.value <= position }) else { return nil }
-        return firstEffect(after: position) == nil ? nil : patch.key
+        // The call may also have got the message of a wait inside the patch, in place of a later one.
+        let hasLaterWait = recentPatches.contains(patch) && waits(after: position).contains { $0.occurrence > 0 }
+        return firstEffect(after: position) != nil || hasLaterWait ? patch.key : nil
     }
 
     /// The user's taken patches before a position that the code has not asked for.
@@ -401,11 +438,16 @@ struct UnclaimedRecords {
         followers.filter { patches[$0.key] != nil && passed[$0.value] != nil }.keys.min()?.key ?? patchBeforeDroppedStep
     }
 
-    /// The record right after a patch may be a timer, or that of another branch, so any later step may be on its new side.
+    /// The record right after a patch may be that of another branch, so any later one may be on its new side.
     var patchBeforeDroppedStep: StepKey? {
-        guard !patches.isEmpty, let time = passed.filter({ $0.key.isEffect && !$0.key.key.hasKey }).values.max() else {
-            return nil
+        guard !patches.isEmpty else { return nil }
+        // A loop over a set may still claim its keyed steps, and the timers and values between them.
+        let isInOrder = !hasKeyedStep(before: .max)
+        let dropped = passed.filter { record, _ in
+            !record.key.hasKey
+                && (record.isEffectOrSignal || isInOrder && (record.kind == .sleep || record.key.isValue))
         }
+        guard let time = dropped.values.max() else { return nil }
         return Self.earliest(of: patches.filter { $0.value < time && recentPatches.contains($0.key) })?.key
     }
 

@@ -170,6 +170,12 @@ extension RunExecution {
             {
                 state.scheduler.noteOldCall(record)
             }
+            if kind != .record, state.unclaimed.hasHistory {
+                let scope = BranchScope.current
+                state.unclaimed.noteCall(
+                    record, at: state.scheduler.position.ofWaits, isStep: kind == .step,
+                    isShielded: scope.isShielded || scope.handledError != nil)
+            }
             state.unclaimed.claim(record)
             return record.kind == .step ? state.childEnds[record.key] : nil
         }
@@ -193,7 +199,7 @@ extension RunExecution {
         let isLate = state.withLock { state in
             state.scheduler.hasOldCallInTurn = true
             let position = state.scheduler.position.ofWaits
-            guard let known, known.place.time < position, record.isEffect else { return false }
+            guard let known, known.place.time < position, record.isEffectOrSignal else { return false }
             state.matcher.noteReordering(at: position)
             return true
         }

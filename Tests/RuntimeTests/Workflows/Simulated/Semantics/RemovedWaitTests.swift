@@ -313,4 +313,27 @@ import Testing
             #expect(try await warnings(simulation).contains("was not stored") == isRemoved)
         }
     }
+
+    @Test("an open wait does not get the message of a removed one", arguments: [false, true])
+    func openLaterWait(isMessageEarly: Bool) async throws {
+        @Sendable func code(waitsTwice: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if isMessageEarly { try await context.sleep(for: .seconds(5)) }
+                if waitsTwice { _ = try await context.receive(Semantics.proceed) }
+                try await world.step("quote", context)
+                try await world.step("pay \(try await context.receive(Semantics.proceed))", context)
+            }
+            return [workflow]
+        }
+        try await play(code(waitsTwice: true)) { simulation in
+            try await simulation.signal("run", Semantics.proceed, 1, from: ("test", 1))
+            await simulation.advance(by: .seconds(10))
+            try await deploy(code(waitsTwice: false), simulation)
+            try #require(try await pauseReason(simulation).contains("would get its message again"))
+            try await simulation.signal("run", Semantics.proceed, 2, from: ("test", 2))
+            try await deploy(code(waitsTwice: true), simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["quote", "pay 2"])
+    }
 }

@@ -168,4 +168,32 @@ import Testing
         }
         #expect(world.effects == ["early charge"])
     }
+
+    @Test(
+        "a run pauses if the patch has recorded only a value, a timer or a wait", arguments: ["value", "timer", "wait"])
+    func withoutStep(call: String) async throws {
+        @Sendable func code(hasPatch: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if hasPatch, try await context.patched("p") {
+                    if call == "value" { _ = try await context.uuid() }
+                    if call == "timer" { try await context.sleep(for: .milliseconds(10)) }
+                    if call == "wait" { _ = try await context.receive(Semantics.proceed) }
+                }
+                _ = try await context.uuid()
+                if call != "wait" { _ = try await context.receive(Semantics.proceed) }
+                try await world.step("pay \(try await context.receive(Semantics.proceed))", context)
+            }
+            return [workflow]
+        }
+        try await play(code(hasPatch: true)) { simulation in
+            try await simulation.signal("run", Semantics.proceed, 1, from: ("test", 1))
+            await simulation.advance(by: .seconds(3))
+            try await deploy(code(hasPatch: false), simulation)
+            try await simulation.signal("run", Semantics.proceed, 2, from: ("test", 2))
+            try #require(try await simulation.status(after: 3) == .paused)
+            try await deploy(code(hasPatch: true), simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["pay 2"])
+    }
 }

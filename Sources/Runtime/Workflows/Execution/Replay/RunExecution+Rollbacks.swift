@@ -1,0 +1,86 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// A rollback cannot be told from a retired patch until the patch returns. So the `unpatched` markers of a patch enclose
+// what code without it has recorded: an even occurrence begins such a period, and an odd one ends it.
+
+extension RunExecution {
+    private struct Rollback {
+        var patch: Substring
+        var start: Int64
+        var end: Int64
+    }
+
+    private static func marker(of patch: ByteText, _ number: Int) -> ReplayMarker {
+        ReplayMarker(.unpatched, RecordKey(.step, StepKey(patch.text, UInt64(number))))
+    }
+
+    private func markerTimes(of patch: ByteText) -> [Int64] {
+        var times: [Int64] = []
+        while let step = recorded.steps[Self.marker(of: patch, times.count).key] { times.append(step.recordedAt) }
+        return times
+    }
+
+    func markRollback(of patch: ByteText, hasEnded: Bool) {
+        guard case let count = markerTimes(of: patch).count, count.isMultiple(of: 2) != hasEnded else { return }
+        let marker = Self.marker(of: patch, count)
+        if state.withLock({ $0.markers.insert(marker).inserted }) { record(marker) }
+    }
+
+    /// Call this before a new step starts.
+    func markMissingPatches(until position: Int64) {
+        for patch in state.withLock({ $0.unclaimed.missingPatches(until: position) }) {
+            markRollback(of: patch.key.name, hasEnded: false)
+        }
+    }
+
+    /// The rollbacks of the patches that this code has asked for.
+    private var rollbacks: [Rollback] {
+        let names: [ByteText] = state.withLock { $0.unclaimed.hasRollback ? Array($0.patches.keys) : [] }
+        var found: [Rollback] = []
+        for name in names {
+            let (patch, times) = (name.text.dropFirst(StepKey.patchPrefix.count), markerTimes(of: name) + [Int64.max])
+            for end in stride(from: 1, to: times.count, by: 2) {
+                found.append(Rollback(patch: patch, start: times[end - 1], end: times[end]))
+            }
+        }
+        return found.sorted { $0.start < $1.start }
+    }
+
+    /// Pauses the run if the function continues without a call that ran during the rollback of a patch.
+    func checkRestoredPatches(_ action: @autoclosure () -> String) throws {
+        for rollback in rollbacks {
+            guard let step = state.withLock({ $0.unclaimed.firstOldSide(after: rollback.start, until: rollback.end) })
+            else { continue }
+            throw pause(after: rollback, step, "\(action()) before it has called that one")
+        }
+    }
+
+    /// The same for a call that differs from its record.
+    func checkRestoredPatches(taking record: RecordKey, recordedAt time: Int64, _ difference: String) throws {
+        guard let rollback = rollbacks.first(where: { $0.start < time && time < $0.end }),
+            time > recorded.replayBaseline
+        else { return }
+        throw pause(after: rollback, record, "calls that step \(difference)")
+    }
+
+    private func pause(after rollback: Rollback, _ step: RecordKey, _ action: String) -> CancellationError {
+        pause(
+            "code without the patch '\(rollback.patch)' has run step \(step.key), and this code \(action)",
+            remedy: "deploy the code without the patch",
+            accepting: "continues, so that the run may take parts of both sides of the patch")
+    }
+
+    /// Pauses the run if this code lacks a patch that the run took, and a call that may be on its new side.
+    func checkSkippedPatch(_ action: @autoclosure () -> String) throws {
+        let marker = state.withLock {
+            $0.unclaimed.patchBeforeDroppedStep ?? $0.unclaimed.unfinishedPatch(in: recorded)
+        }
+        guard let marker else { return }
+        throw pause(
+            "the run took the patch '\(marker.name.text.dropFirst(StepKey.patchPrefix.count))', and this code \(action()) "
+                + "without it and without a call after it", remedy: "deploy the code that has the patch",
+            accepting: "skips the rest of the patch")
+    }
+}

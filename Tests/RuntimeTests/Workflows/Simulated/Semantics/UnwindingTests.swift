@@ -1,0 +1,127 @@
+import Flotilla
+import FlotillaSimulation
+import Testing
+
+@testable import RuntimeTestSupport
+
+/// Deploys while a run is in its cleanup, which code that ends early calls too.
+@Suite struct UnwindingTests: Deploying {
+    private struct Bug: Error {}
+
+    private static let release = WorkflowSignal<Int>("release")
+    private let world = Semantics.World()
+
+    private func withCleanup(_ context: WorkflowContext, _ body: () async throws -> Void) async throws {
+        var failure: (any Error)?
+        do { try await body() } catch { failure = error }
+        try await context.shielded { try await context.sleep(for: .seconds(100), name: "cleanup") }
+        if let failure { throw failure }
+    }
+
+    @Test("an error before a recorded call pauses the run after its cleanup", arguments: [false, true])
+    func error(isSaga: Bool) async throws {
+        @Sendable func code(hasBug: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                func work() async throws {
+                    try await withCleanup(context) {
+                        if hasBug { throw Bug() }
+                        _ = try await context.receive(Semantics.proceed)
+                    }
+                }
+                try await world.step("charge", context)
+                guard isSaga else { return try await work() }
+                try await context.compensating { scope in
+                    scope.undo("refund") { _ in world.add("refund") }
+                    try await work()
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(hasBug: false)) { simulation in
+            try await simulation.signal("run", Semantics.proceed, 1)
+            await simulation.advance(by: .seconds(2))
+            try await deploy(code(hasBug: true), simulation)
+            try #require(try await simulation.status(after: 120) == .paused)
+            try await deploy(code(hasBug: false), simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["charge"])
+    }
+
+    @Test("a run that has begun to continue as new does not complete instead")
+    func continuation() async throws {
+        @Sendable func code(continues: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                guard context.executionNumber == 1 else { return try await world.step("next", context) }
+                try await withThrowingTaskGroup(of: Void.self) { group in
+                    group.addTask {
+                        try await withCleanup(context) {
+                            if continues { _ = try await context.receive(Self.release) }
+                        }
+                    }
+                    if continues { try await context.continueAsNew(NoInput()) }
+                    try await group.waitForAll()
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(continues: true)) { simulation in
+            try await deploy(code(continues: false), simulation)
+            try #require(try await simulation.status(after: 120) == .paused)
+            try await deploy(code(continues: true), simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["next"])
+    }
+
+    @Test("an undo step does not take the record of another one of its name", arguments: [1, 3])
+    func sharedName(changed: Int) async throws {
+        @Sendable func code(count: Int) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await context.compensating { scope in
+                    for item in 0..<count {
+                        scope.undo("release") { step in
+                            try await step.clock.sleep(for: .seconds(60))
+                            world.add("release \(item)")
+                        }
+                    }
+                    throw Bug()
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(count: 2)) { simulation in
+            try await deploy(code(count: changed), simulation)
+            try #require(try await pauseReason(simulation).contains("undo steps of that name"))
+            try await deploy(code(count: 2), simulation)
+            #expect(try await simulation.status(after: 150) == .failed)
+        }
+        #expect(world.effects == ["release 1", "release 0"])
+    }
+
+    @Test(
+        "a run that has begun an undo step does not end without it", arguments: ["fails", "continues", "step", "outer"])
+    func abandonedUndo(change: String) async throws {
+        @Sendable func code(isChanged: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                guard context.executionNumber == 1 else { return }
+                try await context.compensating { outer in
+                    if change == "outer" { outer.undo("refund") { _ in world.add("outer") } }
+                    try await withCleanup(context) {
+                        guard !isChanged else { return }
+                        try await world.book("a", context) { throw Bug() }
+                    }
+                    if change == "step" { return try await world.step("refund", context) }
+                    if change == "continues" { try await context.continueAsNew(NoInput()) }
+                    throw Bug()
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(isChanged: false)) { simulation in
+            try await deploy(code(isChanged: true), simulation)
+            #expect(try await simulation.status(after: 120) == .paused)
+        }
+        #expect(world.effects == ["charge a", "refund a"])
+    }
+}
