@@ -2,6 +2,7 @@ package flotilla_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"testing"
@@ -72,4 +73,16 @@ func TestAnErrorKeepsTheMessageOfItsUnexportedCause(t *testing.T) {
 		errors.As(Do(w, "charge", failing(relayError{errors.New("reset")})), &found)
 		return found.Error(), nil
 	}))
+}
+
+type decodedAmount struct{ Amount int }
+
+func (a *decodedAmount) UnmarshalJSON(data []byte) error {
+	type plain decodedAmount
+	return json.Unmarshal(data, (*plain)(a))
+}
+
+func TestARenamedFieldOfATypeWithItsOwnDecoderPausesTheRun(t *testing.T) {
+	node := deploy(t, Config{}, quoting(struct{ Cents int }{42}), quoting(decodedAmount{}))
+	isPaused(t, node, "ignores the member 'Cents'")
 }

@@ -123,7 +123,9 @@ func compare[T any](e reporter, subject, name string, payload []byte, value T) {
 		return
 	}
 	decoder := json.NewDecoder(bytes.NewReader(payload))
-	if decoder.DisallowUnknownFields(); converterOf(typeOf[T]()) == nil && decoder.Decode(new(T)) == nil {
+	// That option does not reach into a type's own decoder.
+	decoder.DisallowUnknownFields()
+	if t := typeOf[T](); !shapeOf(t).hasDecoder && converterOf(t) == nil && decoder.Decode(new(T)) == nil {
 		return
 	}
 	if decoded, err := encodeDecoded(value, subject); err == nil {
