@@ -74,6 +74,8 @@ class Attempt(Work):
             context.run(lambda: decimal.setcontext(decimal.getcontext().copy()))
         context.run(current.set, self)
         function, is_async = self.invocation.function, self.invocation.is_async
+        if self.invocation.context and not is_async:
+            function = _django.with_locals(function)
         function = _sqlalchemy.managed(function, is_async)
         self.start(_django.managed(function, is_async), is_async, context, self.execution.number)
 
@@ -91,8 +93,8 @@ class Attempt(Work):
             return self.raised(self.refusal_at_exit)
         if not self.nested_calls or (name := self.nested_calls.dropped()) is None:
             return super().succeed(result)
-        remedy = "await it, call its `.function`, or make the calling step a plain def"
-        return self.fail(WrongState(f"step {name} was called in async code and has not run; {remedy}"), True)
+        remedy = "await it, or make it a plain def and call its `.function`"
+        return self.fail(WrongState(f"step {name} was called without await and has not run; {remedy}"), True)
 
     def encode(self, result: object) -> tuple[bytes, int]:
         if (codec := self.invocation.result) is None:
@@ -184,11 +186,11 @@ current: ContextVar[Attempt | None] = ContextVar("flotilla.attempt", default=Non
 
 
 class NestedCalls(dict[object, tuple[str, Coroutine[Any, Any, Any]]]):
-    """The names and coroutines of the `def` steps that plain functions have called on the loop, until they start."""
+    """The names and coroutines of the steps that plain functions have called, until they start."""
 
     def dropped(self) -> str | None:
         """Releases the calls, and returns the name of one that was not cancelled and that nothing else holds."""
-        waiting = [(name, weakref.ref(call)) for name, call in self.values() if getattr(call, "cr_frame", None)]
+        waiting = [(name, weakref.ref(call)) for name, call in [*self.values()] if getattr(call, "cr_frame", None)]
         self.clear()
         return next((name for name, call in waiting if call() is None), None)
 

@@ -1,6 +1,7 @@
 """Gives steps the handling of database connections that Django's views get."""
 
 import contextlib
+import contextvars
 import functools
 import sys
 from collections.abc import Callable
@@ -20,6 +21,18 @@ def managed(function: Callable[[], Any], is_async: bool) -> Callable[[], Any]:
     if "django.db" not in sys.modules or _database() is None:
         return function
     return functools.partial(_await if is_async else _call, function)
+
+
+def with_locals(function: Callable[[], Any]) -> Callable[[], Any]:
+    """Lets a function on another thread see the language and the time zone. asgiref binds those to their thread."""
+    if (restore := getattr(sys.modules.get("asgiref.sync"), "_restore_context", None)) is None:
+        return function
+
+    def call() -> Any:
+        restore(contextvars.copy_context())
+        return function()
+
+    return call
 
 
 def _call(function: Callable[[], Any]) -> Any:

@@ -4,13 +4,15 @@ import asyncio
 import contextlib
 import functools
 import sys
+import threading
 import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
-#: The transactions that the current step has begun.
+#: The transactions that the steps on the current step's thread have begun. Even a read leaves one open.
 _begun: ContextVar[weakref.WeakSet[Any] | None] = ContextVar("flotilla.transactions", default=None)
+_thread = threading.local()
 
 
 def managed(function: Callable[[], Any], is_async: bool) -> Callable[[], Any]:
@@ -34,7 +36,7 @@ def _note(session: object, transaction: object) -> None:
 
 
 def _call(function: Callable[[], Any]) -> Any:
-    begun: weakref.WeakSet[Any] = weakref.WeakSet()
+    begun: weakref.WeakSet[Any] = vars(_thread).setdefault("begun", weakref.WeakSet())
     _begun.set(begun)
     try:
         return function()

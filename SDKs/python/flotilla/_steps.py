@@ -166,15 +166,16 @@ class Step(Generic[P, R]):
             # Starlette takes a step for a plain function, and would drop the coroutine.
             run = sys.modules["anyio"].from_thread.run
             return run(functools.partial(self.function, *args, **kwargs))  # type: ignore[no-any-return]
-        if self._is_async or loop is None:
+        # A plain function cannot await, and may not know that it runs on an event loop.
+        attempt = current.get() if self._is_async or loop is not None else None
+        if attempt is None or attempt.is_answered or _can_await(sys._getframe(1)):
+            if loop is not None and not self._is_async:
+                return self._call_nested(args, kwargs, None)
             plain: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
             return plain
-        # A plain function cannot await, and may not know that it runs on an event loop.
-        if (attempt := current.get()) is None or attempt.is_answered or _can_await(sys._getframe(1)):
-            return self._call_on_thread(args, kwargs, None)
         calls = attempt.nested_calls = attempt.nested_calls or NestedCalls()
         key = object()
-        call = self._call_on_thread(args, kwargs, lambda: calls.pop(key, None))
+        call = self._call_nested(args, kwargs, lambda: calls.pop(key, None))
         calls[key] = (self.name, call)
         return call
 
@@ -185,12 +186,13 @@ class Step(Generic[P, R]):
         name: str = getattr(self, "__qualname__", "")
         return name if getattr(sys.modules.get(self.__module__), name, None) is self else super().__reduce__()
 
-    async def _call_on_thread(
+    async def _call_nested(
         self, args: tuple[Any, ...], kwargs: dict[str, Any], on_start: Callable[[], object] | None
     ) -> R:
         if on_start is not None:
             on_start()
-        result = await asyncio.to_thread(self.function, *args, **kwargs)
+        call = functools.partial(self.function, *args, **kwargs)
+        result = call() if self._is_async else await asyncio.to_thread(call)
         value: R = await result if inspect.isawaitable(result) else result
         return value
 

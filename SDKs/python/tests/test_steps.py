@@ -355,7 +355,7 @@ async def test_an_async_step_fails_if_a_plain_function_drops_the_call_of_a_def_s
         return await asking()
 
     async with node_with(guarded) as node:
-        with pytest.raises(flotilla.RunFailed, match="is_allowed was called in async code"):
+        with pytest.raises(flotilla.RunFailed, match="is_allowed was called without await"):
             await (await node.start(guarded)).result()
 
 
@@ -379,7 +379,7 @@ async def test_an_async_step_fails_if_a_comprehension_or_a_lambda_drops_the_call
     async def notifying():
         await notify()
 
-    with pytest.raises(flotilla.RunFailed, match="mail was called in async code"):
+    with pytest.raises(flotilla.RunFailed, match="mail was called without await"):
         await result_of(notifying)
 
 
