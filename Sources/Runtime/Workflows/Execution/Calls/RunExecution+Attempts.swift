@@ -26,7 +26,7 @@ extension RunExecution {
     private func repeatAttempts(
         at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (PendingCall.Reply, (any Error)?) {
-        let isOverdue = isInDoubtAfterTimeout(step, scope)
+        let isOverdue = outlastsOverdueTimer(step, scope)
         try await untilWritten()
         if recorded.hasTimeout || recorded.interruptedAt != 0 && cancel.isMade { markIfCleanup(step) }
         let tried = recorded.attempts[step]
@@ -101,11 +101,15 @@ extension RunExecution {
             && state.withLock { $0.unclaimed.hasExempt(after: $0.scheduler.position.ofWaits) }
     }
 
-    private func isInDoubtAfterTimeout(_ step: StepKey, _ scope: BranchScope) -> Bool {
+    private func outlastsOverdueTimer(_ step: StepKey, _ scope: BranchScope) -> Bool {
         // The replay has delivered the timeout already if an earlier owner has recorded it.
         let hasFired =
             Task.isCancelled && !scope.timeouts.isEmpty && followsRelease4 && recorded.begunAt(of: step) != nil
-        return state.withLock { $0.scheduler.isInDoubtAfterTimeout(RecordKey(.step, step), hasFired: hasFired) }
+        let call = RecordKey(.step, step)
+        return state.withLock {
+            $0.scheduler.isInDoubtAfterTimeout(call, hasFired: hasFired)
+                || $0.scheduler.calls[call]?.traits.followsTimelyMessage == true
+        }
     }
 
     /// Marks cleanup that the end of a grace period could take for a hung step, or repeat while it cuts off another.
@@ -217,8 +221,8 @@ extension RunExecution {
         let isBranchCancelled = Task.isCancelled
         guard isBranchCancelled || wasRunningAtCancellation(step) else { return nil }
         // Only running the step again can tell whether an earlier owner's attempt had an effect to compensate.
-        let isInDoubt = state.withLock { $0.scheduler.calls[RecordKey(.step, step)]?.traits.isInDoubt ?? false }
-        guard !isFirst || !isInDoubt else { return nil }
+        let traits = state.withLock { $0.scheduler.calls[RecordKey(.step, step)]?.traits }
+        if isFirst, let traits, traits.isInDoubt || traits.followsTimelyMessage && !cancel.isMade { return nil }
         return StepFailure(
             failure: isBranchCancelled ? .cancelledStep : .stepOfCancelledRun,
             effort: StepEffort(attempt: UInt32(clamping: attempt)))

@@ -58,7 +58,7 @@ extension RunExecution {
             throw pause(afterBranchError: error, before: later)
         }
         // The call may be the old side of a patch whose new side is that later record.
-        if let patch = state.withLock({ $0.unclaimed.firstPatch(until: position) }) {
+        if let patch = state.withLock({ $0.unclaimed.firstPatch(before: call, at: position) }) {
             try pause(passing: patch, at: call)
         }
         if call.isEffect, !call.key.hasKey, !isStrict, !mutated(.ignoresPatchMarkers),

@@ -415,11 +415,11 @@ struct UnclaimedRecords {
     }
 
     /// Returns the earliest patch before a position that the code has not asked for, if a step after that position is unclaimed.
-    func firstPatch(until position: Int64) -> StepKey? {
+    func firstPatch(before call: RecordKey, at position: Int64) -> StepKey? {
         guard let patch = Self.earliest(of: patches.filter { $0.value <= position }) else { return nil }
-        // The call may also have got the message of a wait inside the patch, in place of a later one.
-        let hasLaterWait = recentPatches.contains(patch) && waits(after: position).contains { $0.occurrence > 0 }
-        return firstEffect(after: position) != nil || hasLaterWait ? patch.key : nil
+        // Without the patch, steps or waits of one name may also have taken each other's records.
+        let mayBeShifted = call.key.occurrence > 0 || waits(after: position).contains { $0.occurrence > 0 }
+        return firstEffect(after: position) != nil || mayBeShifted && recentPatches.contains(patch) ? patch.key : nil
     }
 
     /// The user's taken patches before a position that the code has not asked for.
@@ -430,7 +430,11 @@ struct UnclaimedRecords {
     /// Returns a patch that may contain a record. Code that has claimed a patch's first step has only dropped `patched`.
     func patch(around record: RecordKey, at time: Int64) -> StepKey? {
         Self.earliest(
-            of: patches.filter { $0.value <= time && followers[$0.key].map { $0 == record || has($0) } != false })?.key
+            of: patches.filter { patch, takenAt in
+                // An earlier call of this name may have claimed that first step by position.
+                let mayBeShifted = record.key.occurrence > 0 && recentPatches.contains(patch)
+                return takenAt <= time && (mayBeShifted || followers[patch].map { $0 == record || has($0) } != false)
+            })?.key
     }
 
     /// Returns a patch that the position has passed together with its first step.
@@ -441,12 +445,7 @@ struct UnclaimedRecords {
     /// The record right after a patch may be that of another branch, so any later one may be on its new side.
     var patchBeforeDroppedStep: StepKey? {
         guard !patches.isEmpty else { return nil }
-        // A loop over a set may still claim its keyed steps, and the timers and values between them.
-        let isInOrder = !hasKeyedStep(before: .max)
-        let dropped = passed.filter { record, _ in
-            !record.key.hasKey
-                && (record.isEffectOrSignal || isInOrder && (record.kind == .sleep || record.key.isValue))
-        }
+        let dropped = passed.filter { $0.key.isEffectOrSignal || $0.key.kind == .sleep || $0.key.key.isValue }
         guard let time = dropped.values.max() else { return nil }
         return Self.earliest(of: patches.filter { $0.value < time && recentPatches.contains($0.key) })?.key
     }

@@ -63,6 +63,9 @@ struct PendingCall {
         var overdue: OverdueWait?
         /// The call is the timer of a timeout that expired before this execution.
         var hasExpired = false
+        /// The step handles a message that came before an overdue deadline. That deadline must not abort it, because
+        /// the message would be consumed without its work.
+        var followsTimelyMessage = false
         /// Tells whether the wait may end as soon as it starts.
         var mayBeOver: (@Sendable () -> Bool)?
         /// Records the failure of a condition without a time limit.

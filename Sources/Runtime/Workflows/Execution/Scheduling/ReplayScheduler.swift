@@ -24,6 +24,8 @@ struct ReplayScheduler {
     private var new = OrderedMap<UInt64, RecordKey>()
     private var deadlines = OrderedMap<Deadline, RecordKey>()
     private var overdue = OrderedMap<Deadline, RecordKey>()
+    /// The latest outcome is a new message that came before the deadlines of the overdue waits.
+    private var hasTimelyMessage = false
     /// The number of calls with `Traits.hasExpired`.
     private var expiredTimeouts = 0
     /// The number of waits with `Traits.hasResult`, and those of them that have not started.
@@ -96,6 +98,8 @@ extension ReplayScheduler {
         hasCallInTurn = true
         var known = known ?? (early.isEmpty ? nil : early.removeValue(forKey: key))
         if key.kind == .receipt { known = inbox.wait(key.key) }
+        var traits = traits
+        traits.followsTimelyMessage = hasTimelyMessage && kind == .step && overdue.first != nil && !Task.isCancelled
         let mayBeLate = key.kind == .receipt && (traits.overdue != nil || overdue.first != nil)
         if isLast, openReads == 0, !cancellation.isPending, !isFrozen, !isHoldingMessages, !mayBeLate {
             if let known, ready.first.map({ known.place < $0.key }) ?? true {
@@ -139,6 +143,7 @@ extension ReplayScheduler {
 
     private mutating func noteDelivery(at place: EventPosition, _ kind: PendingCall.Kind = .wait) {
         (hasCallInTurn, hasOldCallInTurn) = (false, false)
+        if kind != .record { hasTimelyMessage = false }
         guard place.time != .max else { return }
         deliveredUntil = max(deliveredUntil, place.time)
         if kind != .record { waitedUntil = max(waitedUntil, place.time) }
@@ -296,6 +301,7 @@ extension ReplayScheduler {
         return new.elements.first { _, key in
             guard let call = calls[key], call.kind == .step else { return true }
             return !call.traits.listens || call.traits.isNewUndo || call.traits.isInDoubt || call.traits.madeAt != nil
+                || call.traits.followsTimelyMessage
         }
     }
 
@@ -561,6 +567,7 @@ extension ReplayScheduler {
     }
 
     private mutating func deliver(_ key: RecordKey) -> Action {
+        let isNewMessage = key.kind == .receipt && overdue.first != nil && !inbox.hasReceipt(key.key)
         if key.kind == .receipt, case .receipt(let receipt)? = calls[key]?.outcome?.outcome {
             inbox.take(receipt, for: key.key)
         }
@@ -568,6 +575,7 @@ extension ReplayScheduler {
             preconditionFailure("\(key) has no outcome to deliver")
         }
         noteDelivery(at: outcome.place, call.kind)
+        if isNewMessage, let deadline = overdue.first?.key.time { hasTimelyMessage = outcome.place.time <= deadline }
         return .deliver(call.waiters.map(\.waiter), .outcome(outcome.outcome))
     }
 

@@ -104,4 +104,32 @@ import Testing
             #expect(try await simulation.status() == (isInTime ? .completed : .cancelled))
         }
     }
+
+    @Test("an overdue timer lets the step for a timely message finish", arguments: [false, true], [false, true])
+    func timelyStep(continues: Bool, isStrict: Bool) async throws {
+        @Sendable func handle(_ context: WorkflowContext) async throws {
+            while true { try await world.step("book \(try await context.receive(Self.accept))", context, seconds: 1) }
+        }
+        let workflow = Semantics.workflow { context in
+            if continues, context.executionNumber == 1 {
+                async let _: Void = handle(context)
+                try await context.sleep(for: .seconds(10))
+                try await context.continueAsNew(NoInput())
+            } else if !continues {
+                try? await context.withTimeout(.seconds(10)) { try await handle(context) }
+            }
+            try await handle(context)
+        }
+        let code = [isStrict ? workflow.strict() : workflow]
+        try await play(code) { simulation in
+            try await simulation.control("run", .pause)
+            for number in 1...2 { try await simulation.signal("run", Self.accept, number) }
+            await simulation.advance(by: .seconds(20))
+            try await simulation.control("run", .resume)
+            await simulation.advance(by: .seconds(5))
+            try await deploy(code, simulation)
+            #expect(try await pauseReason(simulation) == "running")
+        }
+        #expect(world.effects == ["book 1", "book 2"])
+    }
 }

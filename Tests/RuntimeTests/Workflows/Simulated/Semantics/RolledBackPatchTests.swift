@@ -196,4 +196,27 @@ import Testing
         }
         #expect(world.effects == ["pay 2"])
     }
+
+    @Test("a rollback pauses before it repeats or skips a payment", arguments: ["keyed", "added", "removed"])
+    func payment(change: String) async throws {
+        @Sendable func code(hasPatch: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                let isNew = hasPatch ? try await context.patched("p") : false
+                if change == (isNew ? "added" : "removed") { try await context.step("pay") { _ in world.add("fee") } }
+                try await context.step("pay") { _ in world.add("main") }
+                if change == "keyed", isNew { try await context.step("prepay", key: 1) { _ in world.add("last") } }
+                _ = try await context.receive(Semantics.proceed)
+                if change != "keyed" || !isNew { try await context.step("pay") { _ in world.add("last") } }
+            }
+            return [workflow]
+        }
+        try await play(code(hasPatch: true)) { simulation in
+            try await deploy(code(hasPatch: false), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            try #require(try await simulation.status(after: 3) == .paused)
+            try await deploy(code(hasPatch: true), simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == (change == "added" ? ["fee"] : []) + ["main", "last"])
+    }
 }
