@@ -53,7 +53,7 @@ extension RunExecution {
                 let late = WorkflowError(.stepTimedOut, "attempt \(attempt) came too late to begin")
                 stop = failure(late, StepEffort(attempt: UInt32(clamping: attempt)), nil)
             }
-            if stop == nil, call.runs == .atMostOnce || begunAt == nil && recordsStart(of: call, scope) {
+            if stop == nil, call.runs == .atMostOnce || begunAt == nil && (isOverdue || recordsStart(of: call, scope)) {
                 _ = try await proposeUncancellably(
                     .recordProgress(address, step, attempt: UInt32(clamping: attempt), value: []))
                 if call.undoCause != nil {

@@ -24,7 +24,7 @@ struct ReplayScheduler {
     private var new = OrderedMap<UInt64, RecordKey>()
     private var deadlines = OrderedMap<Deadline, RecordKey>()
     private var overdue = OrderedMap<Deadline, RecordKey>()
-    /// The latest outcome is a new message that came before the deadlines of the overdue waits.
+    /// The latest outcome is a new message that has won against the overdue waits.
     private var hasTimelyMessage = false
     /// The number of calls with `Traits.hasExpired`.
     private var expiredTimeouts = 0
@@ -575,7 +575,7 @@ extension ReplayScheduler {
             preconditionFailure("\(key) has no outcome to deliver")
         }
         noteDelivery(at: outcome.place, call.kind)
-        if isNewMessage, let deadline = overdue.first?.key.time { hasTimelyMessage = outcome.place.time <= deadline }
+        if isNewMessage, case .receipt(.message) = outcome.outcome { hasTimelyMessage = true }
         return .deliver(call.waiters.map(\.waiter), .outcome(outcome.outcome))
     }
 

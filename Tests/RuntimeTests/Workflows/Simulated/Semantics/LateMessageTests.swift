@@ -120,7 +120,7 @@ import Testing
             }
             try await handle(context)
         }
-        let code = [isStrict ? workflow.strict() : workflow]
+        let code: [any RegisterableWorkflow] = [isStrict ? workflow.strict() : workflow]
         try await play(code) { simulation in
             try await simulation.control("run", .pause)
             for number in 1...2 { try await simulation.signal("run", Self.accept, number) }
