@@ -126,7 +126,18 @@ final class JdkValues {
                 || a instanceof LinkedHashSet && b.getClass() == HashSet.class) {
             return new Difference(Severity.IGNORED, "", "its copy loses the order; declare it as a Map or a Set");
         }
+        if (a.getClass().getName().equals("java.util.Collections$AsLIFOQueue")) {
+            return new Difference(Severity.IGNORED, "", "its copy is a first-in, first-out queue; declare it as a Deque");
+        }
+        if (isThreadSafe(a) && !isThreadSafe(b)) {
+            return new Difference(Severity.IGNORED, "", "its copy is not thread-safe; return a plain copy, or declare a concurrent class");
+        }
         return Difference.NONE;
+    }
+
+    private static boolean isThreadSafe(Object value) {
+        String name = value.getClass().getName();
+        return name.startsWith("java.util.concurrent.") || name.startsWith("java.util.Collections$Synchronized");
     }
 
     private static boolean hasPriorities(Object value) {

@@ -168,6 +168,17 @@ class LoggedChangeTest {
         assertContains("another order", logOfResult(new Copied(java.util.Set.of("a", "b")), new JacksonCodec()));
     }
 
+    record Shared(java.util.List<String> names) {}
+
+    record Stacked(java.util.Queue<String> names) {}
+
+    @Test
+    void aCollectionThatLosesItsThreadSafetyOrItsOrderOfRemovalIsLogged() {
+        assertContains("not thread-safe", logOfResult(new Shared(new java.util.concurrent.CopyOnWriteArrayList<>()), new JacksonCodec()));
+        var stack = java.util.Collections.asLifoQueue(new java.util.ArrayDeque<String>());
+        assertContains("first-in", logOfResult(new Stacked(stack), new JacksonCodec()));
+    }
+
     record Days(java.util.Set<java.time.DayOfWeek> open) {}
 
     @Test
