@@ -9,7 +9,7 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, overload
 
-from . import _django_errors, _namesakes
+from . import _django_errors, _error_defaults, _namesakes
 from ._codec import Codec, has_same_json
 from ._decoding import DecodingError, convert, decoder, parse
 from ._encoding import encode, warn
@@ -474,6 +474,7 @@ def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
         _take_arguments(blank, members)
         _django_errors.fill(blank, members.get(_django_errors.MEMBER))
         _set_attributes(blank, members)
+        _error_defaults.fill(blank)
     if dataclasses.is_dataclass(blank) and not blank.args:
         object.__setattr__(blank, "args", tuple(getattr(blank, each.name, None) for each in dataclasses.fields(blank)))
     if _TEXT in members:

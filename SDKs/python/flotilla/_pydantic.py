@@ -122,9 +122,11 @@ def unset_default_of_patch(value: Any) -> str | None:
 
 @functools.lru_cache(maxsize=1_024)
 def _defaults_of_patch(model: type) -> list[str]:
-    """A patch requires no field, and some of its defaults are None."""
+    """A patch is named like one, or it requires no field and some of its defaults are None."""
     fields = getattr(model, "model_fields", {})
     others = [name for name, field in fields.items() if field.default is not None]
+    if "Patch" in model.__name__ or "Update" in model.__name__:
+        return others
     return [] if len(others) == len(fields) or any(field.is_required() for field in fields.values()) else others
 
 

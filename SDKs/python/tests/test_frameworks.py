@@ -115,3 +115,17 @@ def test_a_patch_whose_default_comes_back_as_set_is_logged(caplog):
         assert "UserPatch" not in caplog.text
         node.start(update, UserPatch(name="Ann")).result()
     assert "UserPatch.active" in caplog.text
+
+
+def test_a_patch_with_an_id_is_recognized_by_its_name(caplog):
+    class ProductUpdate(pydantic.BaseModel):
+        id: int
+        stock: int = 0
+
+    @flotilla.workflow
+    async def update(patch: ProductUpdate) -> None:
+        pass
+
+    with flotilla.BlockingNode([update], memory=True) as node:
+        node.start(update, ProductUpdate(id=1)).result()
+    assert "ProductUpdate.stock" in caplog.text

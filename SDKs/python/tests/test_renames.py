@@ -223,3 +223,20 @@ def test_generated_errors_of_one_name_keep_their_classes_or_are_marked():
     causes = [{"type": "Status", "value": _error_classes.value_of(kind())} for kind in (missing, broken, twin)]
     assert type(_error_classes.restore(causes[0])[0]) is missing
     assert [_error_classes.is_ambiguous(cause) for cause in causes] == [False, True, False]
+
+
+def test_an_attribute_that_a_deploy_adds_to_an_error_gets_its_default():
+    @flotilla.error
+    class OutOfStock(Exception):
+        def __init__(self, item, permanent=False, hint=None):
+            super().__init__(item)
+            self.permanent = permanent
+            if hint:
+                self.hint = hint
+
+    def restored(**members):
+        return _error_classes.restore({"type": "OutOfStock", "value": {"args": ["tea"], **members}})[0]
+
+    assert restored().permanent is False
+    assert restored(permanent=True).permanent is True
+    assert not hasattr(restored(), "hint")
