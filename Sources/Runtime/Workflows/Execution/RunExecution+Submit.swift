@@ -16,6 +16,7 @@ extension RunExecution {
         _ operation: WorkflowOperation, refused: (@Sendable (any Error) -> Void)? = nil,
         done: (@Sendable (OperationResult) -> Void)? = nil
     ) {
+        releaseReceipts()
         var stamped = operation
         let isBehindWrites = state.withLock { state -> Bool? in
             guard !state.isOver else { return nil }

@@ -29,6 +29,7 @@ extension RunExecution {
 
     /// Queues an operation that the state machine has no reason to refuse. Only after `mayWriteBehind`.
     func writeBehind(_ operation: WorkflowOperation) {
+        releaseReceipts()
         let (encoded, now) = (operation.encoded, environment.loop.now)
         let isFirst = state.withLock { state in
             guard !state.isOver else { return false }

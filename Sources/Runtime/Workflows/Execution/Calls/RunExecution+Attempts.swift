@@ -27,6 +27,7 @@ extension RunExecution {
         at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (PendingCall.Reply, (any Error)?) {
         let isOverdue = outlastsOverdueTimer(step, scope)
+        releaseReceipts(hasReplayed: true)
         try await untilWritten()
         if recorded.hasTimeout || recorded.interruptedAt != 0 && cancel.isMade { markIfCleanup(step) }
         let tried = recorded.attempts[step]

@@ -122,32 +122,6 @@ extension RunExecution {
         }
     }
 
-    /// Nobody waits for it, but for the next execution of the run.
-    private func recordReceipt(_ receipt: MessageReceipt, for ask: StepKey, isEarly: Bool) {
-        guard case .message(let number, _, _) = receipt, !isDryRun, recorded.messages?.receipt(of: ask) == nil
-        else {
-            return
-        }
-        if isStrict, !isEarly, recorded.messages?.asks[ask] == nil {
-            record(ReplayMarker(.received, RecordKey(.step, ask)))
-        }
-        state.withLock { $0.receipts.open() }
-        let isKnownToAll = environment.context.featureLevel.agreed >= FeatureLevel.release2
-        submit(
-            .message(.take(address, ask: ask, number: isKnownToAll ? number : nil)),
-            refused: { [self] _ in didRecordReceipt() }, done: { [self] _ in didRecordReceipt() })
-    }
-
-    private func didRecordReceipt() {
-        for waiter in state.withLock({ $0.receipts.close() }) { waiter.fulfill(()) }
-    }
-
-    /// Waits until the receipts of all delivered messages are recorded.
-    func receiptsAreRecorded() async throws {
-        let waiter = Promise<Void>()
-        if state.withLock({ $0.receipts.add(waiter) }) { try await waiter.wait() }
-    }
-
     /// Returns the payload of a mailbox's next message, without consuming it.
     package func nextPayload(in box: Mailbox) -> [UInt8]? {
         state.withLock { $0.scheduler.inbox.nextValue(in: box.text) }

@@ -276,6 +276,9 @@ extension RunExecution: RunExecutorHost {
             {
                 return false
             }
+            if recorded.messages != nil, state.withLock({ !$0.hasReplayed && $0.scheduler.hasDeliveredAll }) {
+                releaseReceipts(hasReplayed: true)
+            }
             if recorded.replayBaseline > .min { narrowBaseline() }
             watchIdlePosition()
             releaseAlarm()

@@ -72,7 +72,8 @@ extension RunExecution {
     package func evict(after delay: Duration, timeSlice: Duration? = nil) -> Int64?? {
         let (now, wallNow) = (environment.loop.now, environment.loop.wallNow.nanoseconds)
         return state.withLock { state -> Int64?? in
-            guard !state.isOver, state.receipts.isEmpty, !state.idle.isPending, state.foreign?.isIdle != false,
+            guard !state.isOver, state.receipts.isEmpty, state.heldReceipts.isEmpty, !state.idle.isPending,
+                state.foreign?.isIdle != false,
                 let idleTime = state.eviction.elapsedIdleTime(
                     atLeast: delay, timeSlice: timeSlice, replayedRecords: state.claims.recordCount, at: now)
             else { return nil }

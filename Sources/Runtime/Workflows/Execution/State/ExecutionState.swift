@@ -34,6 +34,9 @@ struct ExecutionState {
     var joiningSince: Int64?
     /// A wait that the history has as open has got its message.
     var hasEndedLastWait = false
+    /// See `releaseReceipts`.
+    var heldReceipts: [NewReceipt] = []
+    var hasReplayed = false
     /// An expired wait whose record went to a call with a longer limit, and the next recorded wait of its name.
     var outlastedWait: (wait: RecordKey, next: RecordKey)?
     /// By name, the conditions that a record has ended although their predicates were false.

@@ -132,4 +132,33 @@ import Testing
         }
         #expect(world.effects == ["book 1", "book 2"])
     }
+
+    @Test("a replay that pauses consumes no message", arguments: [false, true])
+    func pausedReplay(throwsError: Bool) async throws {
+        @Sendable func code(isBad: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await withThrowingTaskGroup(of: Void.self) { group in
+                    group.addTask { while true { _ = try await context.receive(Self.accept) } }
+                    try await world.book("a", context) {
+                        if isBad, throwsError { throw Semantics.Declined() }
+                        try await world.step(isBad ? "renamed" : "pack", context)
+                    }
+                    _ = try await context.receive(Semantics.proceed)
+                    group.cancelAll()
+                }
+                for _ in 1...2 { try await world.step("late \(try await context.receive(Self.accept))", context) }
+            }
+            return [workflow.strict()]
+        }
+        try await play(code(isBad: false)) { simulation in
+            try await simulation.control("run", .pause)
+            try await simulation.signal("run", Semantics.proceed, 0)
+            for number in 1...2 { try await simulation.signal("run", Self.accept, number) }
+            try await deploy(code(isBad: true), simulation)
+            try #require(try await simulation.status() == .paused)
+            try await deploy(code(isBad: false), simulation)
+            #expect(try await pauseReason(simulation) == "completed")
+        }
+        #expect(world.effects == ["charge a", "pack", "late 1", "late 2"])
+    }
 }
