@@ -30,6 +30,8 @@ def _stored_defaults(constructor: types.FunctionType) -> dict[str, object]:
             # From Python 3.13 on, one instruction can load two variables.
             loaded += each.argval if isinstance(each.argval, tuple) else [each.argval]
             continue
+        if each.opname.startswith("STORE_FAST"):
+            defaults.pop(each.argval[0] if isinstance(each.argval, tuple) else each.argval, None)
         if each.opname == "STORE_ATTR" and loaded == [each.argval, "self"] and each.argval in defaults:
             found[each.argval] = defaults[each.argval]
         loaded = []

@@ -17,6 +17,14 @@ extension RunExecution {
         done: (@Sendable (OperationResult) -> Void)? = nil
     ) {
         releaseReceipts()
+        submit(aheadOfReceipts: operation, refused: refused, done: done)
+    }
+
+    /// The same for an operation that depends on no message.
+    func submit(
+        aheadOfReceipts operation: WorkflowOperation, refused: (@Sendable (any Error) -> Void)? = nil,
+        done: (@Sendable (OperationResult) -> Void)? = nil
+    ) {
         var stamped = operation
         let isBehindWrites = state.withLock { state -> Bool? in
             guard !state.isOver else { return nil }

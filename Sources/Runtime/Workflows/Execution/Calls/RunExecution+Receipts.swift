@@ -22,7 +22,10 @@ extension RunExecution {
             ask: ask, message: number, isMarked: isStrict && !isEarly && recorded.messages?.asks[ask] == nil)
         let wasWaiting = recorded.messages?.messages[StepKey(ask.name.text, number)] != nil
         let isHeld = state.withLock { state in
-            guard wasWaiting, !state.hasReplayed, state.unclaimed.hasUnclaimed(after: .min) else { return false }
+            guard wasWaiting, !state.hasReplayed, state.unclaimed.hasUnclaimed(after: .min) else {
+                state.receipts.open()
+                return false
+            }
             state.heldReceipts.append(new)
             return true
         }
@@ -35,6 +38,7 @@ extension RunExecution {
         let held = state.withLock { state -> [NewReceipt] in
             guard state.lifecycle.mismatch == nil else { return [] }
             if hasReplayed { state.hasReplayed = true }
+            for _ in 0..<state.heldReceipts.count { state.receipts.open() }
             return exchange(&state.heldReceipts, with: [])
         }
         for receipt in held { submit(receipt: receipt) }
@@ -42,7 +46,6 @@ extension RunExecution {
 
     private func submit(receipt: NewReceipt) {
         if receipt.isMarked { record(ReplayMarker(.received, RecordKey(.step, receipt.ask))) }
-        state.withLock { $0.receipts.open() }
         let isKnownToAll = environment.context.featureLevel.agreed >= FeatureLevel.release2
         submit(
             .message(.take(address, ask: receipt.ask, number: isKnownToAll ? receipt.message : nil)),

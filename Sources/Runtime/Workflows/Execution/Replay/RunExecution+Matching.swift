@@ -240,7 +240,13 @@ extension RunExecution {
     func record(_ marker: ReplayMarker, value: Bool = true, beforeStop: Bool = false) {
         guard !isDryRun, !isOver else { return }
         let operation = WorkflowOperation.recordStep(address, marker.key, value: Array("\(value)".utf8))
-        if beforeStop { forward(operation) { _ in } } else { submit(operation) }
+        if beforeStop { return forward(operation) { _ in } }
+        // A listener's next wait writes these, before the call that may pause the run is checked.
+        if marker.kind == .bypassed || marker.kind == .stale {
+            submit(aheadOfReceipts: operation)
+        } else {
+            submit(operation)
+        }
     }
 
     /// Stops the execution, so that the next one replays with the marker.
