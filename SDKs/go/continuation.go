@@ -30,6 +30,12 @@ func ContinueAsNew(w *Context, input any, opts ...Option) error {
 	if err != nil {
 		return err
 	}
+	// The next execution would hide that a branch has not done its work.
+	if w.session() != nil && !w.execution.continuation.isAnnounced {
+		if err = w.execution.unseenPanic(); err != nil {
+			return err
+		}
+	}
 	if _, err = w.perform(wire.Frame{Kind: wire.ContinueAsNew, Payload: payload}, &o, nil); err != nil {
 		return err
 	}

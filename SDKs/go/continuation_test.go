@@ -200,3 +200,17 @@ func TestABugInTheCleanupForAContinuationPausesAStrictRun(t *testing.T) {
 	})
 	equal(t, settled(t, node).Status, "paused")
 }
+
+func TestContinueAsNewReturnsAPanicThatNobodyHasSeen(t *testing.T) {
+	workflow := NewWorkflow("test", 1, func(w *Context, isNext bool) (None, error) {
+		if isNext {
+			return none, nil
+		}
+		branchOf(w, func() error { panic("broken handler") })
+		if err := Sleep(w, time.Millisecond); err != nil {
+			return none, err
+		}
+		return none, ContinueAsNew(w, true)
+	})
+	fails(t, second(workflow.Run(limited(t), openNode(t, Config{}, workflow), "run", false)), ErrFailed, "broken handler")
+}
