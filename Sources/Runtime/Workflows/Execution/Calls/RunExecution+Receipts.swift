@@ -20,9 +20,8 @@ extension RunExecution {
         else { return }
         let new = NewReceipt(
             ask: ask, message: number, isMarked: isStrict && !isEarly && recorded.messages?.asks[ask] == nil)
-        let wasWaiting = recorded.messages?.messages[StepKey(ask.name.text, number)] != nil
         let isHeld = state.withLock { state in
-            guard wasWaiting, !state.hasReplayed, state.unclaimed.hasUnclaimed(after: .min) else {
+            guard recorded.messages != nil, !state.hasReplayed, state.unclaimed.hasUnclaimed(after: .min) else {
                 state.receipts.open()
                 return false
             }

@@ -277,7 +277,8 @@ extension RunExecution: RunExecutorHost {
                 return false
             }
             if recorded.messages != nil, state.withLock({ !$0.hasReplayed && $0.scheduler.hasDeliveredAll }) {
-                releaseReceipts(hasReplayed: true)
+                // A worker is also idle before its function has begun.
+                releaseReceipts(hasReplayed: state.withLock { $0.scheduler.calls.count > 0 })
             }
             if recorded.replayBaseline > .min { narrowBaseline() }
             watchIdlePosition()
