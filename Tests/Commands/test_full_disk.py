@@ -1,6 +1,7 @@
 """The runbook for a full disk, on a small tmpfs."""
 
 import base64
+import contextlib
 import os
 import random
 import re
@@ -143,7 +144,12 @@ class FullDisk(CommandTest):
         eventually(lambda: self.assertRegex(node.metrics(), r"flotilla_stored_runs\S* 30\n"))
 
         def folder_bytes(pattern):
-            return sum(path.stat().st_size for path in disk.glob(pattern))
+            total = 0
+            for path in disk.glob(pattern):
+                # A compaction may have deleted the file since it was listed.
+                with contextlib.suppress(FileNotFoundError):
+                    total += path.stat().st_size
+            return total
 
         def fill():
             with (disk / "filler").open("ab") as filler:
