@@ -96,6 +96,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case sentEarlier = "sent-earlier"
         /// The child with this ID had completed when the run ended as cancelled without its result.
         case uncollected
+        /// This step directly followed a message, and its branch was cancelled before it started.
+        case unhandled
     }
 
     package static let queuedChildren = ReplayMarker(.queued, RecordKey(.step, StepKey("children", 0)))

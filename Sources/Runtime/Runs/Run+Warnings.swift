@@ -137,6 +137,9 @@ extension ReplayMarker {
         case .uncollected:
             "the child '\(call.key.name)' has completed, but the cancellation came before its result; an undo step that "
                 + "follows that result has not run"
+        case .unhandled:
+            "step \(call.key) was cancelled before it started, so the message right before it was received and not "
+                + "handled; 'workflow history' has its value, and a shield around the handler prevents this"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
         case .retried, .redone, .restarted, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced,
             .inDoubt,

@@ -12,7 +12,7 @@ extension Run {
             switch ReplayMarker(key)?.kind {
             case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?, .idle?, .received?, .batch?, .shielded?,
                 .queued?,
-                .spared?, .recomputed?, .unwritten?, .cutOff?, .sentEarlier?, .uncollected?:
+                .spared?, .recomputed?, .unwritten?, .cutOff?, .sentEarlier?, .uncollected?, .unhandled?:
                 return
             case .added?, .bypassed?, .edited?, .shifted?, .drawn?, .ignoredMember?, .overtaken?, .overlapping?:
                 if step.recordedAt >= moment { return }

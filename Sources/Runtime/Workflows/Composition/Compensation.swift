@@ -13,7 +13,7 @@ public final class CompensationScope: Sendable {
         var arguments: [UInt8]?
         /// The keyed step right before its registration.
         var follows: ByteText?
-        /// See `Fingerprint.unknownUndo(rank:)`.
+        /// See `UndoPosition`.
         var rank: UInt64 = 0
         var body: @Sendable (StepContext) async throws -> Void
     }
@@ -202,7 +202,8 @@ extension WorkflowContext {
         let call = StepCall(
             name: undo.name, key: try undo.key?.get(), policy: undo.policy, runs: undo.runs,
             mayOverlap: execution.semantics == .v2,
-            arguments: undo.arguments, undoCause: cause, undoRank: undo.rank)
+            arguments: undo.arguments, undoCause: cause,
+            undoPosition: UndoPosition(rank: undo.rank, followsKey: undo.follows != nil))
         do {
             try await step(call, discarding: undo.body)
         } catch let error as WorkflowError where error.code == .cancelled && execution.semantics == .v1 {

@@ -65,6 +65,7 @@ extension RunExecution {
                 stop = cancellation(of: step, before: attempt, isFirst: attempt == first)
             }
             if let stop {
+                if attempt == 1 { warnIfUnhandled(step) }
                 let reply = try await end(step, with: stop)
                 return (reply, nil)
             }
@@ -111,6 +112,15 @@ extension RunExecution {
             $0.scheduler.isInDoubtAfterTimeout(call, hasFired: hasFired)
                 || $0.scheduler.calls[call]?.traits.followsTimelyMessage == true
         }
+    }
+
+    /// Messages that have waited are delivered without a gap, so a later one can cancel the step of an earlier one.
+    private func warnIfUnhandled(_ step: StepKey) {
+        let call = RecordKey(.step, step)
+        guard Task.isCancelled, !cancel.isMade, followsRelease4,
+            state.withLock({ $0.scheduler.calls[call]?.traits.followsNewMessage == true })
+        else { return }
+        warn(ReplayMarker(.unhandled, call))
     }
 
     /// Marks cleanup that the end of a grace period could take for a hung step, or repeat while it cuts off another.

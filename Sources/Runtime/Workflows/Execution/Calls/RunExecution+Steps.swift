@@ -32,8 +32,7 @@ package struct StepCall {
 
     /// For an undo step, the error that it compensates for.
     var undoCause: (any Error)?
-    /// See `Fingerprint.unknownUndo(rank:)`.
-    var undoRank: UInt64 = 0
+    var undoPosition: UndoPosition?
 
     var keyedName: String { key.map { "\(name)[\($0)]" } ?? name }
 }
@@ -92,7 +91,7 @@ extension RunExecution {
         let name = scope.name(call.keyedName)
         if !call.mayOverlap { try begin("step", name, counter: .steps) }
         defer { if !call.mayOverlap { finish("step", name) } }
-        let step = try stepKey(name, arguments: call.arguments, isUndo: call.undoCause != nil, rank: call.undoRank)
+        let step = try stepKey(name, arguments: call.arguments, undo: call.undoPosition)
         let record = RecordKey(.step, step)
         var hasOutcome = false
         defer { if call.arguments != nil || call.undoCause != nil { close(record, hasOutcome: hasOutcome) } }

@@ -7,9 +7,7 @@ enum Fingerprint {
     /// Longer arguments are hashed by their length, their start and their end.
     private static let bytesMax = 8 << 10
 
-    /// Stands for an undo step whose function and arguments are unknown. It equals no call's fingerprint.
-    /// - Parameter rank: how many such steps of its name its scopes have registered before it.
-    static func unknownUndo(rank: UInt64) -> UInt64 { rank << 2 | 1 }
+    /// Whether it is an `UndoPosition.stamp`.
     static func isUnknownUndo(_ fingerprint: UInt64) -> Bool { fingerprint & 3 == 1 }
 
     /// Marks the record of a patch whose caller did not wait for it.
@@ -49,6 +47,17 @@ enum Fingerprint {
     }
 
     static func isUndo(_ fingerprint: UInt64) -> Bool { fingerprint & 1 == 1 }
+}
+
+/// The position of an undo step among those of its name.
+struct UndoPosition {
+    /// The number of such steps that its scopes have registered before it.
+    var rank: UInt64
+    /// The step follows a keyed step, which gives it a fingerprint if others share its name.
+    var followsKey: Bool
+
+    /// The stamp is recorded if the step's function and arguments are unknown. It equals no call's fingerprint.
+    var stamp: UInt64 { rank << 2 | 1 }
 }
 
 /// Replaces the tokens of a run's awakeables in the arguments of its calls. A token names the run's group, which changes

@@ -48,15 +48,16 @@ extension RunExecution {
     /// Returns the key of a step, a child's start or a signal. Call `close` when that call returns.
     /// - Parameter arguments: describe the call; nil for a closure.
     /// - Throws: `CancellationError` if the run is paused or replayed instead.
-    func stepKey(_ name: String, arguments: [UInt8]?, isUndo: Bool = false, rank: UInt64 = 0) throws -> StepKey {
+    func stepKey(_ name: String, arguments: [UInt8]?, undo: UndoPosition? = nil) throws -> StepKey {
+        let isUndo = undo != nil
         guard let arguments, usesFingerprints else {
-            let stamp = isUndo && followsRelease4 ? Fingerprint.unknownUndo(rank: rank) : nil
+            let stamp = isUndo && followsRelease4 ? undo?.stamp : nil
             let step = state.withLock { state in
                 let step = state.names.next(name, .steps)
                 state.matcher.claim(RecordKey(.step, step), stamp: stamp)
                 return step
             }
-            if recorded.lastPlace != 0 { try checkRank(ofUndo: step, stamp ?? 0) }
+            if recorded.lastPlace != 0 { try checkRecord(of: step, undo, isClosure: true) }
             if step.occurrence > 0, recorded.timers.count > 0 { try checkPoll(step) }
             return step
         }
@@ -73,6 +74,7 @@ extension RunExecution {
             if case .take(_, _, .byPosition) = decision { isByPosition = true }
             return decision
         }
+        if isUndo { try checkRecord(of: step, undo, isClosure: false) }
         guard let swapped, isByPosition else { return step }
         throw pause(
             "the call '\(name)' was recorded with the token of the awakeable \(swapped), and now has a later one's token",
@@ -81,10 +83,20 @@ extension RunExecution {
     }
 
     /// Undo steps run in reverse order, so one that is registered last shifts the records of all others of its name.
-    private func checkRank(ofUndo step: StepKey, _ stamp: UInt64) throws {
-        guard case let known = recorded.fingerprint(of: step), known != stamp, Fingerprint.isUnknownUndo(known),
-            state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.step, step)) })
-        else { return }
+    /// - Parameter isClosure: the call has no fingerprint.
+    private func checkRecord(of step: StepKey, _ undo: UndoPosition?, isClosure: Bool) throws {
+        let (record, known) = (RecordKey(.step, step), recorded.fingerprint(of: step))
+        if undo != nil, known == 0, followsRelease4,
+            state.withLock({ state in state.unclaimed.time(of: record).map { state.hasPassedInOrder($0) } == true })
+        {
+            throw pause(
+                "the recorded step \(step) came earlier in the run than this code's undo step of that name",
+                remedy: "roll back, or give the undo step its own name", accepting: "skips that undo step")
+        }
+        let isShifted =
+            Fingerprint.isUnknownUndo(known)
+            ? known != undo?.stamp : Fingerprint.isUndo(known) && isClosure && undo?.followsKey == true
+        guard isShifted, state.withLock({ $0.unclaimed.noteDifference(at: record) }) else { return }
         throw pause(
             "the run has begun the undo step \(step), and this code registers more or fewer undo steps of that name",
             accepting: "matches them by position, so one may be skipped or repeated")

@@ -63,6 +63,8 @@ struct PendingCall {
         var overdue: OverdueWait?
         /// The call is the timer of a timeout that expired before this execution.
         var hasExpired = false
+        /// The step directly follows a message that no earlier execution has received.
+        var followsNewMessage = false
         /// The step handles a message that came before an overdue deadline. That deadline must not abort it, because
         /// the message would be consumed without its work.
         var followsTimelyMessage = false

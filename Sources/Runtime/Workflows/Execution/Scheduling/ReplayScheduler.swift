@@ -24,8 +24,8 @@ struct ReplayScheduler {
     private var new = OrderedMap<UInt64, RecordKey>()
     private var deadlines = OrderedMap<Deadline, RecordKey>()
     private var overdue = OrderedMap<Deadline, RecordKey>()
-    /// The latest outcome is a new message that has won against the overdue waits.
-    private var hasTimelyMessage = false
+    /// The latest outcome is a message that no earlier execution has received.
+    private var hasNewMessage = false
     /// The number of calls with `Traits.hasExpired`.
     private var expiredTimeouts = 0
     /// The number of waits with `Traits.hasResult`, and those of them that have not started.
@@ -99,7 +99,8 @@ extension ReplayScheduler {
         var known = known ?? (early.isEmpty ? nil : early.removeValue(forKey: key))
         if key.kind == .receipt { known = inbox.wait(key.key) }
         var traits = traits
-        traits.followsTimelyMessage = hasTimelyMessage && kind == .step && overdue.first != nil && !Task.isCancelled
+        traits.followsNewMessage = hasNewMessage && kind == .step && !Task.isCancelled
+        traits.followsTimelyMessage = traits.followsNewMessage && overdue.first != nil
         let mayBeLate = key.kind == .receipt && (traits.overdue != nil || overdue.first != nil)
         if isLast, openReads == 0, !cancellation.isPending, !isFrozen, !isHoldingMessages, !mayBeLate {
             if let known, ready.first.map({ known.place < $0.key }) ?? true {
@@ -108,6 +109,7 @@ extension ReplayScheduler {
                     leaveMailbox(key.key)
                 }
                 noteDelivery(at: known.place, kind)
+                if case .receipt(.message) = known.outcome { hasNewMessage = !inbox.hasReceipt(key.key) }
                 return .outcome(known.outcome)
             }
             // An earlier call that may pause the run is admitted first.
@@ -143,7 +145,7 @@ extension ReplayScheduler {
 
     private mutating func noteDelivery(at place: EventPosition, _ kind: PendingCall.Kind = .wait) {
         (hasCallInTurn, hasOldCallInTurn) = (false, false)
-        if kind != .record { hasTimelyMessage = false }
+        if kind != .record { hasNewMessage = false }
         guard place.time != .max else { return }
         deliveredUntil = max(deliveredUntil, place.time)
         if kind != .record { waitedUntil = max(waitedUntil, place.time) }
@@ -567,7 +569,6 @@ extension ReplayScheduler {
     }
 
     private mutating func deliver(_ key: RecordKey) -> Action {
-        let isNewMessage = key.kind == .receipt && overdue.first != nil && !inbox.hasReceipt(key.key)
         if key.kind == .receipt, case .receipt(let receipt)? = calls[key]?.outcome?.outcome {
             inbox.take(receipt, for: key.key)
         }
@@ -575,7 +576,7 @@ extension ReplayScheduler {
             preconditionFailure("\(key) has no outcome to deliver")
         }
         noteDelivery(at: outcome.place, call.kind)
-        if isNewMessage, case .receipt(.message) = outcome.outcome { hasTimelyMessage = true }
+        if case .receipt(.message) = outcome.outcome { hasNewMessage = !inbox.hasReceipt(key.key) }
         return .deliver(call.waiters.map(\.waiter), .outcome(outcome.outcome))
     }
 

@@ -133,6 +133,25 @@ import Testing
         #expect(world.effects == ["book 1", "book 2"])
     }
 
+    @Test("a message whose step a later message cancels before its start is reported")
+    func unhandled() async throws {
+        let code = Semantics.workflow { context in
+            async let _: Void = {
+                while true { try await world.step("book \(try await context.receive(Self.accept))", context) }
+            }()
+            _ = try await context.receive(Semantics.proceed)
+        }
+        try await play([code]) { simulation in
+            try await simulation.control("run", .pause)
+            try await simulation.signal("run", Self.accept, 1)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            try await simulation.control("run", .resume)
+            #expect(try await simulation.status() == .completed)
+            #expect(try await warnings(simulation).contains("received and not handled"))
+        }
+        #expect(world.effects == [])
+    }
+
     @Test("a replay that pauses consumes no message", arguments: [false, true])
     func pausedReplay(throwsError: Bool) async throws {
         @Sendable func code(isBad: Bool) -> [any RegisterableWorkflow] {

@@ -99,6 +99,52 @@ import Testing
         #expect(world.effects == ["release 1", "release 0"])
     }
 
+    @Test("an undo step after a keyed step does not take the record of another one", arguments: [1, 2])
+    func afterKeyedSteps(count: Int) async throws {
+        @Sendable func code(count: Int) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await context.compensating { scope in
+                    for item in 0..<2 {
+                        _ = try await context.step("reserve", key: item) { _ in item }
+                        guard item < count else { continue }
+                        scope.undo("release") { try await $0.clock.sleep(for: .seconds(60)) }
+                    }
+                    throw Bug()
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(count: count)) { simulation in
+            try await deploy(code(count: 3 - count), simulation)
+            try #require(try await pauseReason(simulation).contains("undo steps of that name"))
+            try await deploy(code(count: count), simulation)
+            #expect(try await simulation.status(after: 150) == .failed)
+        }
+    }
+
+    @Test("an undo step does not take the record of a removed step")
+    func removedStep() async throws {
+        @Sendable func code(hasStep: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if hasStep { try await world.step("notify", context) }
+                _ = try await context.receive(Semantics.proceed)
+                try await context.compensating { scope in
+                    scope.undo("notify") { _ in world.add("apologize") }
+                    throw Bug()
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(hasStep: true)) { simulation in
+            try await deploy(code(hasStep: false), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            try #require(try await simulation.status() == .paused)
+            try await deploy(code(hasStep: true), simulation)
+            #expect(try await simulation.status() == .failed)
+        }
+        #expect(world.effects == ["notify", "apologize"])
+    }
+
     @Test(
         "a run that has begun an undo step does not end without it", arguments: ["fails", "continues", "step", "outer"])
     func abandonedUndo(change: String) async throws {
