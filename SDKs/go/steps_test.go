@@ -250,3 +250,15 @@ func TestTheFrameNumbersAreThoseOfTheHeader(t *testing.T) {
 	equal(t, normalize(matches(t, "internal/wire/kinds.go", `(\w+ +\w+ = \d+)`)),
 		normalize(matches(t, "../c/flotilla.h", `FLOTILLA_(?:FRAME|FLAG)_(\w+ = \d+)`)))
 }
+
+func TestAValueThatAnAttemptReturnsAfterItsTimeoutDoesNotCount(t *testing.T) {
+	must(t, second(runOnce(t, Config{}, func(w *Context) (None, error) {
+		partial := func(ctx context.Context) ([]int, error) { <-ctx.Done(); return []int{1}, nil }
+		for _, policy := range []Retry{
+			{Attempts: 2, AttemptTimeout: 50 * time.Millisecond}, {Attempts: 2, HeartbeatTimeout: 50 * time.Millisecond},
+		} {
+			fails(t, second(Step(w, "list", partial, policy)), ErrStepTimedOut, "attempt 2")
+		}
+		return none, nil
+	})))
+}

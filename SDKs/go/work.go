@@ -25,6 +25,8 @@ type work struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	isAnswered atomic.Bool
+	// hasTimedOut says that a timeout has cancelled ctx, so a result may be partial.
+	hasTimedOut atomic.Bool
 }
 
 // startWork runs code on a new goroutine, and answers with its result.
@@ -49,6 +51,9 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 		}, func(err error) {
 			if err != nil {
 				w.fail(err, policy)
+			} else if w.hasTimedOut.Load() {
+				w.log(LevelWarning, "an attempt has returned after its timeout, so its result is discarded")
+				w.answer(w.answerFrame(nil, context.Canceled, false, true))
 			} else {
 				w.answer(w.answerFrame(result, nil, false, false))
 			}
@@ -151,6 +156,9 @@ func (s *session) abortWork(f wire.Frame) {
 	s.mutex.Unlock()
 	if w == nil {
 		return
+	}
+	if f.Flags&wire.TimedOut != 0 && w.ctx.Err() == nil {
+		w.hasTimedOut.Store(true)
 	}
 	w.cancel()
 	if w.execution == nil {
