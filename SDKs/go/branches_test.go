@@ -351,3 +351,41 @@ func TestAFailedSagaEndsItsBranchesFirstAndUndoesTheirRunningSteps(t *testing.T)
 	equal(t, settled(t, node).Status, "completed")
 	equal(t, effects.String(), "charge refund apologize")
 }
+
+func TestASagaIsUndoneOnlyByAnUnseenPanicOfItsOwnBranches(t *testing.T) {
+	crash := func(*Context) (None, error) { panic("broken") }
+	for _, replays := range []bool{false, true} {
+		var effects journal
+		returns(t, "<nil> <nil> panic: broken")(runOnce(t, Config{ReplayAlways: replays}, func(w *Context) (string, error) {
+			book := func(name string, code func()) error {
+				return second(Compensating(w, func(w *Context, saga *Saga) (None, error) {
+					_ = saga.Undo(name, effects.step(name))
+					code()
+					return none, Do(w, "book", func(context.Context) error { return nil })
+				}))
+			}
+			outer := Go(w, crash)
+			defer outer.Get(w)
+			return fmt.Sprint(
+				book("outside", func() {}),
+				book("seen", func() { _, _ = Go(w, crash).Get(w) }),
+				book("unseen", func() { Go(w, crash); _, _ = First(w, Go(w, crash)) })), nil
+		}))
+		equal(t, effects.String(), "unseen")
+	}
+}
+
+func TestABranchThatFailsWhileNothingWaitsForItIsLoggedAtOnce(t *testing.T) {
+	var log journal
+	node, _ := start(t, Config{Log: log.log}, func(w *Context) (None, error) {
+		_ = Go(w, sleeper("cancelled")).Cancel(w)
+		branchOf(w, func() error { return errors.New("broken handler") })
+		_, _ = Go(w, func(*Context) (None, error) { return none, errSoldOut }).Get(w)
+		_ = Do(w, "note", log.step("continued"))
+		return none, second(word.Receive(w))
+	})
+	eventually(t, "the run continues", func() bool { return strings.Contains(log.String(), "continued") })
+	must(t, node.Close())
+	equal(t, strings.Count(log.String(), "nothing waits for it"), 1)
+	equal(t, strings.Count(log.String(), "broken handler"), 1)
+}

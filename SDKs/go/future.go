@@ -2,6 +2,7 @@ package flotilla
 
 import (
 	"context"
+	"errors"
 	"sort"
 
 	"flotilla.example/flotilla/internal/wire"
@@ -39,7 +40,8 @@ func (f *future) state() *future { return f }
 //
 // Only one branch runs at a time, until it waits in a workflow call. Branches can therefore share variables without
 // locks, and every replay runs them in the same order. When the workflow function returns, the remaining branches are
-// cancelled and waited for. A panic becomes the branch's error, and fails the run if nobody calls Get.
+// cancelled and waited for. A panic becomes the branch's error, and fails its saga or the run if nobody has called Get
+// by the end of that. Any error but a cancellation is logged if nothing is waiting for the branch.
 func Go[T any](w *Context, code func(w *Context) (T, error)) *Future[T] {
 	f := new(Future[T])
 	parent, err := w.caller()
@@ -89,6 +91,9 @@ func (f *future) finish(b *branch, err error) {
 	if _, isPanic := err.(*panicError); isPanic {
 		e.panicked = append(e.panicked, f)
 	}
+	if err != nil && len(f.waiters) == 0 && e.probe == nil && !isCancellation(err) {
+		e.context.Log(LevelWarning, "a branch has failed while nothing waits for it", "error", err)
+	}
 	waiters := make([]*branch, 0, len(f.waiters))
 	for waiter := range f.waiters {
 		waiters = append(waiters, waiter)
@@ -97,6 +102,12 @@ func (f *future) finish(b *branch, err error) {
 	for _, waiter := range waiters {
 		waiter.schedule()
 	}
+}
+
+func isCancellation(err error) bool {
+	// The error's methods may panic.
+	defer func() { _ = recover() }()
+	return errors.Is(err, context.Canceled) || errors.Is(err, ErrCancelled)
 }
 
 // Get waits for the branch, and returns its result. If the caller is cancelled and the branch is not, it returns

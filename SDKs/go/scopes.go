@@ -84,7 +84,8 @@ type Saga struct {
 
 // Compensating runs code. If that fails, panics or is cancelled, the undo steps that it has registered run in reverse
 // order, shielded from cancellation. Before that, the branches that it has started are cancelled and waited for. It
-// returns the error of code, or ErrCompensationFailed if an undo step failed.
+// returns the error of code, or ErrCompensationFailed if an undo step failed. If one of those branches has panicked by
+// the end of code, and nobody has called its Get, the saga fails with that panic.
 func Compensating[T any](w *Context, code func(w *Context, saga *Saga) (T, error)) (T, error) {
 	saga := &Saga{w: w}
 	value, err := scoped(w, wire.Frame{Kind: wire.Compensating}, &options{}, func(s *scope) (T, error) {
@@ -92,6 +93,9 @@ func Compensating[T any](w *Context, code func(w *Context, saga *Saga) (T, error
 		value, err := code(w, saga)
 		if err == nil {
 			err = saga.err
+		}
+		if err == nil {
+			err = saga.takeUnseenPanic()
 		}
 		return value, err
 	})
@@ -103,6 +107,32 @@ func Compensating[T any](w *Context, code func(w *Context, saga *Saga) (T, error
 		w.execution.mutex.Unlock()
 	}
 	return value, err
+}
+
+// sagaPanicPatch is missing from histories in which a saga succeeded despite the panic of a branch.
+const sagaPanicPatch = "flotilla.undo-after-branch-panic"
+
+// takeUnseenPanic returns the first unseen panic of the saga's branches, which would otherwise fail the run when
+// nothing can be undone.
+func (s *Saga) takeUnseenPanic() error {
+	var unseen []*future
+	for _, f := range s.w.execution.panicked {
+		for outer := f.scope; outer != nil && !f.wasSeen; outer = outer.parent {
+			if outer == s.scope {
+				unseen = append(unseen, f)
+			}
+		}
+	}
+	if len(unseen) == 0 {
+		return nil
+	}
+	if undoes, err := Patched(s.w, sagaPanicPatch); !undoes {
+		return err
+	}
+	for _, f := range unseen {
+		f.wasSeen = true
+	}
+	return unseen[0].err
 }
 
 // Undo registers an undo step. Call it after the step that it compensates, or before if that step can fail and still
