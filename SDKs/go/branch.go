@@ -239,7 +239,7 @@ func recordedWithKey[T any](w *Context, name string, key any, payload []byte, er
 	}
 	value, err = decodeRecord[T](payload)
 	w.execution.current.requireDecoded("value", name, err)
-	return withFixedDefaults(w, name, key, payload, value), nil
+	return withRecordedRounding(w, payload, withFixedDefaults(w, name, key, payload, value)), nil
 }
 
 // requireDecoded takes the outcome of decoding each recorded value and error. A problem means that the code differs

@@ -15,7 +15,8 @@ import (
 var stringOrNumber = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*`)
 
 // unmarshal is json.Unmarshal with two corrections. An integer type takes 1.0, as other languages write it. In an
-// empty interface, an integer whose digits a float64 would change becomes a json.Number.
+// empty interface, an integer whose digits a float64 would change becomes a json.Number, as does a decimal that
+// exceeds a float64.
 func unmarshal(data []byte, target any) error {
 	err := unmarshalExactly(data, target)
 	if err == nil {
@@ -54,13 +55,17 @@ func unmarshalExactly(data []byte, target any) error {
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
 	err := decoder.Decode(target)
-	restoreFloats(value)
+	restoreFloats(value, false)
 	return err
 }
 
+// hasRunOfDigits counts across a decimal point.
 func hasRunOfDigits(data []byte, length int) bool {
 	count := 0
 	for _, character := range data {
+		if character == '.' {
+			continue
+		}
 		if count++; character < '0' || character > '9' {
 			count = 0
 		} else if count == length {
@@ -75,8 +80,8 @@ func hasDigits(number float64, integer string) bool {
 	return strconv.FormatFloat(number, 'f', -1, 64) == integer
 }
 
-// restoreFloats undoes UseNumber for the numbers that a float64 keeps.
-func restoreFloats(v reflect.Value) {
+// restoreFloats undoes UseNumber for the numbers that a float64 keeps, and for all decimals if it rounds.
+func restoreFloats(v reflect.Value, rounds bool) {
 	if !v.IsValid() || !shapeOf(v.Type()).hasAny {
 		return
 	}
@@ -84,34 +89,75 @@ func restoreFloats(v reflect.Value) {
 	case reflect.Interface:
 		number, ok := v.Interface().(json.Number)
 		if !ok {
-			restoreFloats(v.Elem())
+			restoreFloats(v.Elem(), rounds)
 		} else if rounded, err := number.Float64(); err == nil &&
-			(strings.ContainsAny(string(number), ".eE") || hasDigits(rounded, string(number))) {
+			(strings.ContainsAny(string(number), ".eE") && (rounds || !exceedsFloat(string(number))) ||
+				hasDigits(rounded, string(number))) {
 			v.Set(reflect.ValueOf(rounded))
 		}
 	case reflect.Pointer:
-		restoreFloats(v.Elem())
+		restoreFloats(v.Elem(), rounds)
 	case reflect.Slice, reflect.Array:
 		for i := 0; i < v.Len(); i++ {
-			restoreFloats(v.Index(i))
+			restoreFloats(v.Index(i), rounds)
 		}
 	case reflect.Map:
 		for _, key := range v.MapKeys() {
 			element := addressable(v.MapIndex(key))
-			restoreFloats(element)
+			restoreFloats(element, rounds)
 			v.SetMapIndex(key, element)
 		}
 	case reflect.Struct:
 		for i := 0; i < v.NumField(); i++ {
 			if isEncoded(v.Type().Field(i)) {
-				restoreFloats(v.Field(i))
+				restoreFloats(v.Field(i), rounds)
 			}
 		}
 	}
+}
+
+// decimalsPatch is missing from histories whose function got long decimals in an any as float64.
+const decimalsPatch = "flotilla.keep-long-decimals"
+
+// withRecordedRounding rounds the long decimals of such a history, since its later calls may depend on them.
+func withRecordedRounding[T any](w *Context, payload []byte, value T) T {
+	if t := typeOf[T](); !shapeOf(t).hasAny || converterOf(t) != nil || !hasLongDecimal(payload) {
+		return value
+	}
+	if keeps, err := Patched(w, decimalsPatch); keeps || err != nil {
+		return value
+	}
+	rounded := value // Only this copy escapes to the heap.
+	restoreFloats(reflect.ValueOf(&rounded), true)
+	return rounded
+}
+
+func hasLongDecimal(data []byte) bool {
+	if hasRunOfDigits(data, 18) {
+		for _, token := range stringOrNumber.FindAll(data, -1) {
+			if token[0] != '"' && bytes.ContainsAny(token, ".eE") && exceedsFloat(string(token)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // exceedsFloat reports whether a number has more significant digits than any float64 needs.
 func exceedsFloat(number string) bool {
 	digits, _, _ := strings.Cut(strings.ToLower(number), "e")
 	return len(strings.Trim(strings.Replace(digits, ".", "", 1), "-0")) > 17
+}
+
+// compareBigFloats finds what equal JSON hides, since that is the shortest text at each side's own precision. A copy
+// that is at least as precise stands for the same decimal, so it is only logged.
+func compareBigFloats(a, b *big.Float) difference {
+	const text = "a big.Float comes back with 64 bits of precision; use a big.Rat or a string"
+	switch differs, isCoarser := a.Cmp(b) != 0, a.Prec() > b.Prec(); {
+	case differs && isCoarser:
+		return difference{changed, "", text}
+	case differs || isCoarser:
+		return difference{replaced, "", text}
+	}
+	return difference{}
 }

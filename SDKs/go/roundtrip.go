@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/big"
 	"reflect"
 	"sync"
 	"unicode/utf8"
@@ -456,6 +457,10 @@ func (c comparison) custom(a, b reflect.Value) difference {
 	if !bytes.Equal(one, other) && !reflect.DeepEqual(a.Interface(), b.Interface()) && !isShuffled(a, one, other) {
 		return lost
 	}
+	if a.Type() == typeOf[big.Float]() && !c.isInAny {
+		original, copied := a.Interface().(big.Float), b.Interface().(big.Float)
+		return compareBigFloats(&original, &copied)
+	}
 	c.noteAltered(a, b)
 	return c.besideEmbedded(a, b)
 }
@@ -562,8 +567,7 @@ func countLongDecimals(v reflect.Value) (count int) {
 		return 0 // This spares the common scalars an encoding.
 	}
 	data, _ := json.Marshal(v.Interface()) // It has been encoded before.
-	// The longer side of the decimal point has at least half of the digits.
-	if !hasRunOfDigits(data, 9) {
+	if !hasRunOfDigits(data, 18) {
 		return 0
 	}
 	for _, token := range stringOrNumber.FindAll(data, -1) {

@@ -79,23 +79,59 @@ func TestAResultThatWouldComeBackChangedIsRefusedByItsField(t *testing.T) {
 	})))
 }
 
-func TestALongDecimalAtAnyDepthOfAnAnyIsNotRoundedSilently(t *testing.T) {
+func TestALongDecimalAtAnyDepthOfAnAnyKeepsItsDigits(t *testing.T) {
 	const long = json.Number("1.123456789012345678")
 	must(t, second(runOnce(t, Config{}, func(w *Context) (None, error) {
 		for _, part := range []any{
 			[]map[string]any{{"p": long}}, []json.Number{long}, struct{ P json.Number }{long}, json.RawMessage(long),
 		} {
-			fails(t, second(Step(w, "rounded", constant(map[string]any{"p": part}))), ErrUnencodable, "digits")
+			back, err := Step(w, "long", constant(map[string]any{"p": part}))
+			must(t, err)
+			sent, _ := json.Marshal(part)
+			returns(t, sent)(json.Marshal(back["p"]))
 		}
+		fails(t, second(Step(w, "rounded", constant(selfDecoded{long}))), ErrUnencodable, "digits")
 		for _, part := range []any{[]string{string(long)}, []int64{1<<60 + 1}, []float64{0.1 + 1e-17, 1e20}} {
 			must(t, second(Step(w, "kept", constant(map[string]any{"p": part}))))
 		}
 		return none, nil
 	})))
-	var log journal
-	take := NewWorkflow("take", 1, func(*Context, map[string]any) (None, error) { return none, nil })
-	must(t, second(take.Run(limited(t), openNode(t, Config{Log: log.log}, take), "r", map[string]any{"p": long})))
-	equal(t, strings.Count(log.String(), "cannot hold its digits"), 1)
+	echo := NewWorkflow("echo", 1, func(_ *Context, input []any) ([]any, error) { return input, nil })
+	input := []any{json.Number("1234567890.123456789"), 1234567.8901234567, 1.5}
+	returns(t, input)(echo.Run(limited(t), openNode(t, Config{ReplayAlways: true}, echo), "r", input))
+}
+
+func holdNumber[T any](w *Context, number T) (string, error) {
+	_ = Sleep(w, time.Millisecond)
+	_ = Sleep(w, time.Millisecond)
+	return fmt.Sprintf("%T", number), second(word.Receive(w))
+}
+
+func TestARunThatGotARoundedDecimalKeepsIt(t *testing.T) {
+	data := t.TempDir()
+	// A declared number leaves the history that a rounding SDK left for an any.
+	before, after := NewWorkflow("hold", 1, holdNumber[json.Number]), NewWorkflow("hold", 1, holdNumber[any])
+	node := openNode(t, Config{Data: data}, before)
+	must(t, second(before.Start(limited(t), node, "run", "1.123456789012345678")))
+	waitForTimers(t, node, "run", 2)
+	must(t, node.Close())
+	node = openNode(t, Config{Data: data}, after)
+	must(t, word.Send(limited(t), node, "run", "done"))
+	returns(t, "float64")(after.Attach(node, "run").Result(limited(t)))
+}
+
+type selfDecoded struct{ P any }
+
+func (s *selfDecoded) UnmarshalJSON(data []byte) error {
+	return json.Unmarshal(data, (*struct{ P any })(s))
+}
+
+func TestABigFloatThatLosesDigitsIsRefusedAndAnotherChangeIsLogged(t *testing.T) {
+	tenth, _ := new(big.Float).SetPrec(200).SetString("0.1")
+	refusesResult(t, tenth, "64 bits")
+	for value, count := range map[*big.Float]int{big.NewFloat(0.1): 1, big.NewFloat(1).SetPrec(200): 1, big.NewFloat(1.5): 0} {
+		equal(t, strings.Count(logOfResult(t, value), "64 bits"), count)
+	}
 }
 
 func TestOrdinaryResultsAreNotRefused(t *testing.T) {

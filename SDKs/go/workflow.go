@@ -122,7 +122,7 @@ func (wf *Workflow[I, O]) addTo(c *catalog) error {
 		}
 		compare(w.execution, "input", "", payload, input)
 		w.execution.continuation.encodeInput = encodeDeclared[I]
-		output, err := wf.code(w, withFixedDefaults(w, "", nil, payload, input))
+		output, err := wf.code(w, withRecordedRounding(w, payload, withFixedDefaults(w, "", nil, payload, input)))
 		if err != nil {
 			return nil, err
 		}
