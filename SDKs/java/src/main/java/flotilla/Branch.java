@@ -10,7 +10,8 @@ import java.util.concurrent.Callable;
  * A concurrent part of a workflow function, made by {@link WorkflowContext#fork}.
  *
  * <p>A branch cannot outlive the function, branch or scope that forked it. When that ends, it cancels the branch and
- * waits for it. The error of a branch that nobody joins is logged when the function ends.
+ * waits for it. Its error is logged at once if nothing is waiting for it, or else when the function ends without
+ * joining it.
  *
  * @param <T> the type of its result
  */
@@ -43,13 +44,22 @@ public final class Branch<T> {
             new Fiber(execution, parent, hasHeard, fiber -> {
                 outcome = fiber.runScope(number, code);
                 hasHeard = fiber.hasHeard;
-                if (isFailure(outcome.error())) execution.unjoined.put(this, outcome.error());
+                if (isFailure(outcome.error())) noteFailure(outcome.error());
             }).wake();
         } else {
             reply = event;
             endOrder = ++execution.endedBranches;
             parent.branches.remove(this);
             waiters.forEach(Fiber::wake);
+        }
+    }
+
+    /** A run may last for months after its handler of signals has died, so the warning cannot wait for its end. */
+    private void noteFailure(Throwable error) {
+        if (waiters.isEmpty() && !execution.isReplaying && !execution.isOver) {
+            Log.failure("a branch of workflow '" + execution.workflowId + "' failed, and nobody has joined it yet", error);
+        } else {
+            execution.unjoined.put(this, error);
         }
     }
 

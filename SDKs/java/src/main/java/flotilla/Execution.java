@@ -53,7 +53,7 @@ final class Execution {
     final Map<Throwable, Frame> origins = new IdentityHashMap<>(2);
     /** The exceptions that were decoded from records, and so were not thrown by workflow code. */
     final Set<Throwable> restored = Collections.newSetFromMap(new IdentityHashMap<>(2));
-    /** The exceptions of the branches that nobody has joined yet. */
+    /** The exceptions of the branches that are neither joined nor logged yet. */
     final Map<Branch<?>, Throwable> unjoined = new LinkedHashMap<>();
     int endedBranches;
     boolean isContinuing;

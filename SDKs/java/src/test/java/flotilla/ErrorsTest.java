@@ -137,6 +137,21 @@ class ErrorsTest {
     }
 
     @Test
+    void aBranchThatFailsWhileNothingWaitsForItIsLoggedAtOnce() {
+        try (var lines = new Fixtures.Lines()) {
+            Workflow<Void, String> forget = workflow("forget", w -> {
+                Branch<Integer> handler = w.fork(() -> Integer.parseInt("a"));
+                while (!handler.isDone()) w.sleep(MOMENT);
+                return w.step("count", Long.class,
+                        step -> lines.all.stream().filter(line -> line.contains("nobody has joined")).count());
+            });
+            try (Node node = node(forget).open()) {
+                assertEquals("1", Fixtures.result(node, forget));
+            }
+        }
+    }
+
+    @Test
     void aStepThatThrowsTheFailureOfItsCalleeKeepsTheRegisteredExceptionAndTheCode() {
         Workflow<Void, String> bank = workflow("bank", w -> {
             throw new Expired(2020);
