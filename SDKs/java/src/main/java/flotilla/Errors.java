@@ -16,6 +16,7 @@ import java.util.Objects;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
+import java.util.function.Function;
 import java.util.stream.Stream;
 
 /** Converts exceptions to the errors of the protocol, and back. */
@@ -90,7 +91,7 @@ final class Errors {
         return "WorkflowError." + code.wireName();
     }
 
-    /** Adds the outermost registered exception of the chain, or the failure of a task. */
+    /** Adds the outermost registered exception of the chain, the failure of a task, or else an SQLException. */
     private Json withValue(Json description, String name, Throwable error) {
         for (Throwable link : chain(error)) {
             ExceptionType<?> type = typeOf(link);
@@ -107,7 +108,8 @@ final class Errors {
                 Log.failure("cannot encode and decode a " + type.name() + ", so only its message is recorded", e);
             }
         }
-        return description;
+        return chain(error).stream().map(SqlErrors::value).filter(Objects::nonNull).findFirst()
+                .map(value -> description.with("value", value)).orElse(description);
     }
 
     private ExceptionType<?> typeOf(Throwable error) {
@@ -135,16 +137,29 @@ final class Errors {
         return value;
     }
 
-    /** Adds the registered causes that the type's function does not restore. Others cannot be built, and are logged. */
+    /** Adds the causes that the type's function does not restore. Those that cannot be built are logged. */
     private Json withCauses(Json value, ExceptionType<?> type, Throwable error) {
-        List<Throwable> links = chain(error).stream().distinct().skip(1).toList();
-        if (links.isEmpty() || copy(value, type).getCause() != null) return value;
+        List<Throwable> links = causesOf(error);
+        List<Throwable> made = causesOf(copy(value, type));
+        // A function may rebuild a cause that no record can, and its program relies on that.
+        boolean keepsMade = !made.isEmpty() && (links.isEmpty() || areAlike(links, made)
+                || typeOf(links.get(0)) == null && links.get(0).getClass() == made.get(0).getClass()
+                        && Objects.equals(recordOf(links.get(0)), recordOf(made.get(0))));
+        Json result = keepsMade ? value : withRecorded(links, value, type);
+        if (result == value && !made.isEmpty() && !areAlike(links, made)) {
+            values.warnOnce(type.name() + " comes back with the cause that its function or constructor sets, which differs"
+                    + " from the real one; register the classes of its causes, or keep what you need of them in a field");
+        }
+        return result;
+    }
+
+    private Json withRecorded(List<Throwable> links, Json value, ExceptionType<?> type) {
         List<Json> causes = new ArrayList<>();
         for (Throwable link : links) {
-            ExceptionType<?> inner = typeOf(link);
+            Json recorded = recordOf(link);
             try {
-                if (inner != null) {
-                    causes.add(Json.object("type", inner.name(), "value", withDerived(value(inner, link, false), inner, link)));
+                if (recorded != null) {
+                    causes.add(recorded);
                     Json object = value.bytes()[0] == '{' ? value : Json.object("$value", value);
                     Json larger = annexed(object, type, "$causes", Json.of(causes));
                     if (larger != object && chain(copy(larger, type)).size() > causes.size()) {
@@ -156,27 +171,47 @@ final class Errors {
                 // The outer exception must still keep its class.
             }
             values.warnOnce(type.name() + " comes back without its cause, a " + link.getClass().getName() + "; "
-                    + (inner == null ? "register that class, or " : "") + "keep what you need of it in a field");
-            if (inner != null) break;
+                    + (recorded == null ? "register that class, or " : "") + "keep what you need of it in a field");
+            if (recorded != null) break;
         }
         return value;
     }
 
-    /** Links the recorded causes that this process has registered. */
-    private RuntimeException caused(RuntimeException error, Json causes) {
-        Throwable last = error;
+    private static List<Throwable> causesOf(Throwable error) {
+        return chain(error).stream().distinct().skip(1).toList();
+    }
+
+    private boolean areAlike(List<Throwable> links, List<Throwable> others) {
+        Function<Throwable, Object> facts = link -> Arrays.asList(link.getClass(), message(link), recordOf(link));
+        return links.stream().map(facts).toList().equals(others.stream().map(facts).toList());
+    }
+
+    /** Returns null for a cause that cannot be recorded. */
+    private Json recordOf(Throwable link) {
+        ExceptionType<?> type = typeOf(link);
         try {
-            for (Json recorded : causes.elements()) {
-                RuntimeException next = localCause(recorded, null);
-                if (next == null || last.getCause() != null) continue;
-                last.initCause(next);
-                last = next;
-            }
+            Json value = type == null ? SqlErrors.value(link) : withDerived(value(type, link, false), type, link);
+            return value == null ? null : Json.object("type", type == null ? SqlErrors.NAME : type.name(), "value", value);
         } catch (RuntimeException e) {
-            values.warnOnce("cannot restore the cause of a " + last.getClass().getName()
-                    + "; check that the cause decodes, and that no constructor sets it to null");
+            return null;
         }
-        return error;
+    }
+
+    /** Links the recorded causes that this process can build. The innermost comes first, since linking may copy. */
+    private RuntimeException caused(RuntimeException error, Json causes) {
+        List<Throwable> links = new ArrayList<>(List.of(error));
+        for (Json recorded : causes.elements()) {
+            try {
+                Throwable link = localCause(recorded, null);
+                links.add(link != null ? link : SqlErrors.restore(recorded.get("value")));
+            } catch (RuntimeException e) {
+                values.warnOnce("cannot restore a cause of a " + error.getClass().getName() + "; check that it decodes");
+                break;
+            }
+        }
+        Collections.reverse(links);
+        return (RuntimeException) links.stream().filter(Objects::nonNull)
+                .reduce((cause, outer) -> Subclasses.withCause(outer, cause, values)).orElseThrow();
     }
 
     /** Adds the fields of the registered class that its function does not restore from the message. */
@@ -307,7 +342,8 @@ final class Errors {
     String unknownType(Json error) {
         Json cause = error.get("failure").get("cause");
         String name = baseName(cause);
-        boolean isKnown = byName.containsKey(name) || "WorkflowError".equals(name) || TASK_FAILURE.equals(name);
+        boolean isKnown = byName.containsKey(name) || "WorkflowError".equals(name) || TASK_FAILURE.equals(name)
+                || SqlErrors.NAME.equals(name);
         return cause.get("value").isNull() || isKnown ? null : name;
     }
 
@@ -341,10 +377,12 @@ final class Errors {
         return exception(error, null);
     }
 
-    /** Returns the failure of a task, or the error with which Flotilla has ended a step's last attempt. */
-    private static RuntimeException ownCause(Json error) {
+    /** Returns an SQLException, the failure of a task, or the error with which Flotilla has ended a step's last attempt. */
+    private static Throwable ownCause(Json error) {
         Json failure = error.get("failure");
         Json value = failure.get("cause").get("value");
+        Throwable sql = SqlErrors.restore(value);
+        if (sql != null) return sql;
         if (TASK_FAILURE.equals(baseName(failure.get("cause"))) && !value.get("type").isNull()) {
             return new TaskFailure(value.get("type").asText(), value.get("message").asText());
         }

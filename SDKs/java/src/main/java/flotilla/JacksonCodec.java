@@ -188,6 +188,7 @@ public final class JacksonCodec implements JsonCodec {
         // Jackson's global caches of types and annotations would keep the application's class loader alive.
         LookupCache<Object, JavaType> types = new LRUMap<>(16, 200);
         ObjectMapper mapper = JsonMapper.builder().addModule(module)
+                .addModule(new SimpleModule("flotilla-sql").setDeserializerModifier(new SqlErrors.Readers()))
                 .typeFactory(TypeFactory.defaultInstance().withCache(types))
                 .annotationIntrospector(new JacksonAnnotationIntrospector())
                 .disable(JsonWriteFeature.WRITE_NAN_AS_STRINGS)

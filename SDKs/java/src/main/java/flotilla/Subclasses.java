@@ -39,6 +39,26 @@ final class Subclasses {
         }
     }
 
+    /** Gives an exception its cause. A cause can be set only once, so this copies an exception that already has one. */
+    static Throwable withCause(Throwable error, Throwable cause, Values values) {
+        try {
+            return error.initCause(cause);
+        } catch (RuntimeException alreadySet) {
+            try {
+                RuntimeException copy = blank(error.getClass(), storedMessage(error));
+                for (Field field : Fields.of(error.getClass(), RuntimeException.class)) {
+                    field.setAccessible(true);
+                    field.set(copy, field.get(error));
+                }
+                if (copy.initCause(cause).getCause() == cause) return copy;
+            } catch (ReflectiveOperationException | RuntimeException e) {
+                // Its fields are inaccessible, or its getCause expects another class.
+            }
+        }
+        values.warnOnce("cannot restore the cause of a " + error.getClass().getName() + "; let its function set none");
+        return error;
+    }
+
     private static RuntimeException inPlaceOf(Class<?> type, RuntimeException base, Values values) {
         values.warnOnce(type.getName() + " comes back as a plain " + base.getClass().getName()
                 + ", since its fields are not accessible; register it with a data class");
