@@ -3,8 +3,9 @@
 import dis
 import functools
 import inspect
-import itertools
+import re
 import types
+from collections.abc import Iterator
 
 
 def fill(problem: BaseException) -> None:
@@ -25,14 +26,32 @@ def _stored_defaults(constructor: types.FunctionType) -> dict[str, object]:
     defaults |= constructor.__kwdefaults__ or {}
     found: dict[str, object] = {}
     loaded: list[str] = []
-    for each in itertools.takewhile(lambda each: each.opcode not in dis.hasjrel, dis.get_instructions(constructor)):
-        if each.opname.startswith("LOAD_FAST"):
-            # From Python 3.13 on, one instruction can load two variables.
-            loaded += each.argval if isinstance(each.argval, tuple) else [each.argval]
+    for operation, name in _unconditional(constructor):
+        if operation == "LOAD_FAST":
+            loaded.append(name)
             continue
-        if each.opname.startswith("STORE_FAST"):
-            defaults.pop(each.argval[0] if isinstance(each.argval, tuple) else each.argval, None)
-        if each.opname == "STORE_ATTR" and loaded == [each.argval, "self"] and each.argval in defaults:
-            found[each.argval] = defaults[each.argval]
+        if operation == "STORE_FAST":
+            defaults.pop(name, None)
+        if operation == "STORE_ATTR" and loaded == [name, "self"] and name in defaults:
+            found[name] = defaults[name]
         loaded = []
     return {name: value for name, value in found.items() if name[0] != "_"}
+
+
+def _unconditional(function: types.FunctionType) -> Iterator[tuple[str, str]]:
+    """Yields the operations before a function's first branch, with their arguments."""
+    is_comprehension, skipped_until = False, 0
+    for each in dis.get_instructions(function):
+        if each.offset < skipped_until:
+            continue
+        if each.opname == "LOAD_FAST_AND_CLEAR":
+            # From Python 3.12 on, the loop of a comprehension is part of the function.
+            is_comprehension = True
+        elif each.opname == "FOR_ITER" and is_comprehension:
+            is_comprehension, skipped_until = False, each.argval
+        elif each.opcode in dis.hasjrel:
+            return
+        else:
+            # From Python 3.13 on, one instruction can load or store two variables.
+            operations = re.findall("LOAD_FAST|STORE_FAST", each.opname) or [each.opname]
+            yield from zip(operations, each.argval if len(operations) > 1 else [each.argval], strict=True)

@@ -240,3 +240,16 @@ def test_an_attribute_that_a_deploy_adds_to_an_error_gets_its_default():
     assert restored().permanent is False
     assert restored(permanent=True).permanent is True
     assert not hasattr(restored(), "hint")
+
+
+def test_the_defaults_of_an_error_do_not_depend_on_the_instructions_of_a_python_version():
+    @flotilla.error
+    class Delayed(Exception):
+        def __init__(self, items, days=0, hours=30, carrier="post"):
+            days, hours = divmod(hours, 24)
+            self.days = days
+            self.hours = hours
+            self.items = [each for each in items if each]
+            self.carrier = carrier
+
+    assert vars(_error_classes.restore({"type": "Delayed", "value": {}})[0]) == {"carrier": "post"}
