@@ -54,11 +54,26 @@ def error(kind: E | None = None, /, *, name: str | None = None) -> E | Callable[
         if (known.__module__, known.__qualname__) != (kind.__module__, kind.__qualname__):
             raise ValueError(f"{known!r} is already registered as {label!r}; pass another name")
         _by_name[label], _names[kind] = kind, label
+        _allow_traceback(kind)
         if not _can_restore(kind) and _substitute_class(kind) is None:
             warn(f"{kind.__qualname__} cannot be restored, so workflows get StepFailed; raise a class of your own")
         return kind
 
     return register if kind is None else register(kind)
+
+
+def _allow_traceback(kind: Any) -> None:
+    """`contextlib` sets an exception's traceback, which would replace a frozen one with `FrozenInstanceError`."""
+    original = kind.__setattr__
+    if (
+        getattr(getattr(kind, "__dataclass_params__", None), "frozen", False)
+        and getattr(original, "__module__", "") != __name__
+    ):
+
+        def assign(self: BaseException, name: str, item: object) -> None:
+            (BaseException.__setattr__ if name == "__traceback__" else original)(self, name, item)
+
+        kind.__setattr__ = assign
 
 
 def name_of(kind: type[BaseException]) -> str:
@@ -158,17 +173,24 @@ def _lost_text(problem: BaseException, value: dict[str, object]) -> dict[str, ob
     return {}
 
 
-def _keep_text(problem: BaseException, text: str) -> None:
-    """Python looks `__str__` up in the class, and a subclass would not be the type that the step has raised."""
-    vars(problem)[_KEPT_TEXT] = text
-    kind: Any = type(problem)
-    if not hasattr(original := kind.__str__, _KEPT_TEXT):
+def _keep_text(problem: BaseException, text: str, method: str = "__str__") -> None:
+    """Python looks such a method up in the class, and a subclass would not be the type that the step has raised."""
+    vars(problem)[key := _KEPT_TEXT + method] = text
+    if not hasattr(original := getattr(type(problem), method), key):
 
         def show(self: BaseException) -> Any:
-            return vars(self)[_KEPT_TEXT] if _KEPT_TEXT in vars(self) else original(self)
+            return vars(self)[key] if key in vars(self) else original(self)
 
-        vars(show)[_KEPT_TEXT] = True
-        kind.__str__ = show
+        vars(show)[key] = True
+        setattr(type(problem), method, show)
+
+
+def _keep_printable(problem: BaseException) -> None:
+    """Falls back on the standard `repr` if a class's own needs a lost attribute. Its text may hold a secret."""
+    try:
+        repr(problem)
+    except Exception:
+        _keep_text(problem, BaseException.__repr__(problem), "__repr__")
 
 
 def _members(problem: BaseException) -> dict[str, object]:
@@ -279,7 +301,19 @@ def _is_exposed(problem: BaseException, name: str) -> bool:
             item, shown = getattr(problem, name), getattr(problem, name[1:])
             is_text = isinstance(item, str | bytes) or isinstance(shown, str | bytes)
             return not is_text or shown is item or any(one in other for one in _texts(item) for other in _texts(shown))
+        return not name.startswith(("__", "_flotilla")) and _is_shown(problem, getattr(problem, name))
     return False
+
+
+def _is_shown(problem: BaseException, item: object) -> bool:
+    """Whether a private value is no secret, because it is empty, or the arguments or the message record it anyway."""
+    if dataclasses.is_dataclass(problem) or type(item) not in (str, int, types.NoneType):
+        return False
+    if not item:
+        return True
+    is_argument = any(type(each) is type(item) and each == item for each in problem.args)
+    # A further copy of a long text would displace other attributes.
+    return len(text := str(item)) <= _CUT_MESSAGE_MAX and (is_argument or text in str(problem))
 
 
 def _texts(item: object) -> list[str]:
@@ -479,6 +513,8 @@ def _fill(blank: BaseException, members: dict[str, Any]) -> BaseException:
         object.__setattr__(blank, "args", tuple(getattr(blank, each.name, None) for each in dataclasses.fields(blank)))
     if _TEXT in members:
         _keep_text(blank, members[_TEXT])
+    _keep_printable(blank)
+    _allow_traceback(type(blank))
     return blank
 
 

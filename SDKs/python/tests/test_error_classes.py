@@ -688,3 +688,60 @@ class MaskedCard(Exception):
 
 async def test_an_argument_that_a_dataclass_hides_is_not_recorded():
     assert [each.args for each in await caught(lambda: MaskedCard("4111111111111234"))] == [("1234",)] * 2
+
+
+@pytest.mark.parametrize("has_args", [True, False])
+@pytest.mark.parametrize("message", ["declined", "", None])
+async def test_a_private_attribute_is_kept_if_the_record_shows_it_anyway(message, has_args):
+    @flotilla.error
+    class CardError(Exception):
+        def __init__(self):
+            super().__init__(*[message][:has_args])
+            self._message, self._key = message, "made-up"
+
+        def __str__(self):
+            return f"[req_1] {self._message or '<empty>'}"
+
+        def __repr__(self):
+            return f"CardError(message={self._message!r})"
+
+    for error in await caught(CardError):
+        assert (repr(error), str(error)) == (repr(CardError()), str(CardError()))
+        assert not hasattr(error, "_key")
+
+
+async def test_an_error_has_a_repr_without_the_attribute_that_its_own_needs():
+    @flotilla.error
+    class Unauthorized(Exception):
+        def __init__(self):
+            super().__init__("no")
+            self._key = "made-up"
+
+        def __repr__(self):
+            return self._key
+
+    assert [*map(repr, await caught(Unauthorized)), repr(Unauthorized())] == [*["Unauthorized('no')"] * 2, "made-up"]
+
+
+async def test_a_frozen_error_passes_through_a_context_manager():
+    @flotilla.error
+    @dataclass(frozen=True)
+    class SoldOut(Exception):
+        item: str
+
+    @flotilla.step
+    def reserve() -> None:
+        with flotilla.allow_io():
+            raise SoldOut("tea")
+
+    @flotilla.workflow
+    async def order() -> str:
+        try:
+            async with flotilla.timeout(600):
+                await reserve()
+        except SoldOut as error:
+            return error.item
+
+    assert await result_of(order) == "tea"
+    with pytest.raises(AttributeError):
+        SoldOut("tea").item = "coffee"
