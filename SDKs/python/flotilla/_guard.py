@@ -10,7 +10,7 @@ import types
 from collections.abc import Iterator
 from contextvars import ContextVar
 
-from . import _attempts, _failures, _library
+from . import _attempts, _failures, _library, _reloaders
 from ._execution import running
 from ._loop import WorkflowLoop
 
@@ -86,6 +86,7 @@ def _audit(event: str, arguments: tuple[object, ...]) -> None:
             attempt.signalled |= {arguments[0]}
         return
     if event in _SPAWNS:
+        _reloaders.before_spawn()
         _note_child(sys._getframe().f_back)
     if (execution := running()) is None or _is_allowed.get():
         return

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from . import _attempts, _failures, _foreign, _greenlets, _guard, _subtasks
+from . import _attempts, _failures, _foreign, _greenlets, _guard, _reloaders, _subtasks
 from . import _frames as frames
 from ._connection import Connection
 from ._decoding import parse
@@ -58,6 +58,7 @@ class Host(Connection):
         self._services = {(each.name, each.version): each for each in definitions if isinstance(each, Service)}
         _greenlets.separate_loops()
         if self._workflows:
+            _reloaders.admit(self)
             _guard.install()
             _foreign.watch_collector()
         gets_signals = threading.current_thread() is threading.main_thread()
