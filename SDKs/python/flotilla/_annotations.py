@@ -113,4 +113,5 @@ class Annotation:
             what = f"the {'result' if self._name == 'return' else 'input'} of {owner}"
             self._has_self = _with_self(hint, object) is not hint
             self._codec, self._locals = Codec(hint, what, is_input=self._name != "return"), {}
+            self._codec.is_foreign = _is_placeholder(self._function)
         return self._codec

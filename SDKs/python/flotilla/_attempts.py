@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
-from . import _django, _failures, _renames, _sqlalchemy, _subtasks
+from . import _django, _failures, _flask, _renames, _sqlalchemy, _subtasks
 from . import _frames as frames
 from ._calls import Call
 from ._codec import Codec
@@ -76,6 +76,8 @@ class Attempt(Work):
         function, is_async = self.invocation.function, self.invocation.is_async
         if self.invocation.context and not is_async:
             function = _django.with_locals(function)
+        if self.invocation.context:
+            function = _flask.managed(function, is_async, context)
         function = _sqlalchemy.managed(function, is_async)
         self.start(_django.managed(function, is_async), is_async, context, self.execution.number)
 
@@ -102,6 +104,7 @@ class Attempt(Work):
         payload, is_exact = codec.check(result, is_internal=True)
         # Version 0.2.0 would pass the list to the model. Without it, the workflow records the defaults.
         payload = mark_unset(result, payload, codec.has_models and self.execution.is_upgraded)
+        payload = codec.with_field_sets(result, payload, self.execution.is_upgraded)
         return payload, 0 if is_exact or b"{" not in payload else frames.INEXACT
 
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:

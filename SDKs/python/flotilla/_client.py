@@ -1,5 +1,6 @@
 """Starts and finds runs, completes awakeables and calls objects."""
 
+import contextlib
 import functools
 import itertools
 import math
@@ -10,7 +11,7 @@ from enum import Enum
 from typing import Any, TypedDict, TypeVar, Unpack, overload
 from uuid import UUID
 
-from . import _failures
+from . import _failures, _field_sets
 from ._decoding import decoder, parse
 from ._encoding import assignment, checked_attributes, encode, present
 from ._fleet import FleetRequests
@@ -20,7 +21,7 @@ from ._runs import Run, signal_members
 from ._saved_values import UNDECLARED
 from ._session import WAIT, Document, addresses, decoded, members, path
 from ._workflows import StartOptions, Workflow, identify, input_codec
-from .errors import Conflict, InvalidInput, Unavailable
+from .errors import Conflict, FlotillaError, InvalidInput, Unavailable
 
 S = TypeVar("S")
 In = TypeVar("In")
@@ -165,11 +166,22 @@ class Client(FleetRequests):
         try:
             started = await send(body)
         except Conflict:
+            recorded = await self._listed_input(id, body["input"])
             # Version 0.2.0 and untyped callers also record the unset fields of a model.
-            if encode(input) == encode(body["input"]):
+            other = input if recorded is None else recorded
+            if encode(other) == encode(body["input"]):
                 raise
-            started = await send(body | {"input": input})
+            started = await send(body | {"input": other})
         return Run(self, started["id"], decode)
+
+    async def _listed_input(self, id: str | None, input: object) -> object:
+        """Returns a run's input, if it differs from this one only in which of its defaults were set."""
+        # The caller may not be allowed to read the run.
+        with contextlib.suppress(FlotillaError):
+            recorded = (await self._document("GET", path("workflows", id or ""))).get("input")
+            if _field_sets.comparable(recorded) == _field_sets.comparable(input):
+                return recorded
+        return None
 
     @overload
     def get_run(self, id: str, returns: Workflow[Any, Out] | type[Out]) -> Run[Out]: ...

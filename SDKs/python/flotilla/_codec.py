@@ -14,7 +14,7 @@ from pathlib import PurePath
 from typing import Any, NamedTuple, get_args, get_origin
 from uuid import UUID
 
-from . import _converters, _pydantic
+from . import _converters, _field_sets, _pydantic
 from ._decoding import convert, decoder, is_record, parse
 from ._encoding import encode, encoder, members_of, warn
 from ._equal_values import LOST, SCALARS, Visits, are_same_builtins, lost_behaviour, retyped
@@ -44,6 +44,9 @@ class Codec:
     With `must_decode`, it also refuses a value that does not decode, because its reader could not recover from that.
     With `is_input`, a string may stand for bytes, because a sender may pass on the Base64 that it has received.
     """
+
+    #: Only code in another language reads it.
+    is_foreign = False
 
     def __init__(self, hint: object, what: str = "", must_decode: bool = False, is_input: bool = False) -> None:
         self.hint = hint
@@ -76,7 +79,16 @@ class Codec:
 
     def encode(self, value: object, is_internal: bool = False) -> bytes:
         """Returns a value's JSON, or raises `Unencodable`. An internal value is read only through this type."""
-        return self.check(value, is_internal)[0]
+        payload = self.check(value, is_internal)[0]
+        return self.with_field_sets(value, payload) if is_internal else payload
+
+    def with_field_sets(self, value: object, payload: bytes, is_upgraded: bool = False) -> bytes:
+        """Makes a value's JSON tell which fields of its models are unset."""
+        if not self.has_models or self.is_foreign:
+            return payload
+        return _field_sets.listed(
+            value, payload, None if is_upgraded else lambda less: _is_exact(self._change(value, less))
+        )
 
     def plain(self, value: object, is_internal: bool = False) -> Any:
         """Like `encode`, for a member of a request."""

@@ -7,6 +7,9 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+#: These call receivers and `on_commit` callbacks. They take a step for a plain function, and would drop a coroutine.
+CALLERS = ("django.dispatch.dispatcher", "django.db.backends.base.base")
+
 
 def _database() -> Any:
     # Another thread may still be importing it.

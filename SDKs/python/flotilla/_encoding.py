@@ -69,11 +69,6 @@ def _simplify(value: Any, by_alias: bool = True, omits_unset: bool = False) -> A
     if isinstance(value, deque | range):
         return list(value)
     if _pydantic.owns(type(value)):
-        if omits_unset and (name := _pydantic.unset_default_of_patch(value)):
-            warn(
-                f"the unset {type(value).__qualname__}.{name} comes back as set; "
-                "if the model is a patch, pass model_dump(exclude_unset=True) instead"
-            )
         return _pydantic.dump(value, by_alias, omits_unset, encode)
     raise _converters.refusal(type(value))
 

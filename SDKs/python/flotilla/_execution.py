@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from . import _cleanup, _defaults, _error_classes, _failures, _refusals, _renames, _tracebacks
+from . import _cleanup, _defaults, _error_classes, _failures, _field_sets, _refusals, _renames, _tracebacks
 from . import _frames as frames
 from ._calls import Call, Timer
 from ._continuation import Continuation
@@ -58,6 +58,8 @@ class Execution(WorkflowLoop):
         self.trace: list[str] | None = None
         #: Shows the test kit the name of each step that is called, and the objects that it gets.
         self.observe_arguments: Callable[[str, list[object]], None] | None = None
+        #: Watches the coroutine of this turn's latest call of a step, until a step starts.
+        self.newest_step: object = None
         self.last_number = 0
         self.last_expired = 0
         #: How many values of each kind were decoded, less one.
@@ -108,7 +110,7 @@ class Execution(WorkflowLoop):
         self.is_in_turn, self._first_cancel = True, None
         self._outer_error = sys.exception()
         self.run(self._turn)
-        self.is_in_turn, self._outer_error = False, None
+        self.is_in_turn, self._outer_error, self.newest_step = False, None, None
         if self._interrupt is not None:
             # This drops the turn's frames, so the run continues as after a crash.
             raise self._interrupt
@@ -170,7 +172,7 @@ class Execution(WorkflowLoop):
                 problem, self.conditions[number] = "it is false again", call.look
         elif isinstance(call, Call) and call.decode is not None:
             try:
-                convert(call.decode, parse(payload))
+                convert(call.decode, parse(_field_sets.unlisted(payload)))
             except (ValueError, RecursionError) as error:
                 problem = str(error) or "it does not decode"
         self.post(frames.CHECKED, number, payload=problem.encode(errors="replace"))

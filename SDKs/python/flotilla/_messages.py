@@ -5,6 +5,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any, Generic, Self, overload
 
+from . import _field_sets
 from . import _frames as frames
 from ._calls import Call
 from ._codec import ANY, Codec
@@ -47,7 +48,8 @@ class _Message:
             raise
         if not payload:
             raise TimedOut(f"{what} '{self.name}' did not arrive in time")
-        return await call.execution.decode(self._decode, payload, f"{what} '{self.name}'")
+        value = await call.execution.decode(self._decode, _field_sets.unlisted(payload), f"{what} '{self.name}'")
+        return _field_sets.restored(value, payload)
 
 
 class Signal(_Message, Generic[Value]):
@@ -130,7 +132,8 @@ class Query(Generic[Value, Reply]):
 
         def respond(payload: bytes) -> bytes:
             try:
-                arguments = [convert(self._codec.decode, parse(payload))] if takes_input else []
+                given = parse(_field_sets.unlisted(payload))
+                arguments = [_field_sets.restored(convert(self._codec.decode, given), payload)] if takes_input else []
             except ValueError as error:
                 raise UndecodableInput(f"the input of query '{self.name}' does not decode: {error}") from None
             return self._output.encode(context.copy().run(function, *arguments))
@@ -206,7 +209,7 @@ async def condition(
             if value is None:
                 return None
             encoded, is_exact = codec.check(value, is_internal=True)
-            return encoded
+            return codec.with_field_sets(value, encoded, execution.is_upgraded)
         except Exception as problem:
             failures.append(problem)
             execution.note_error(problem)
@@ -226,7 +229,8 @@ async def condition(
         call.look = None
     if not payload:
         raise TimedOut(f"condition '{name}' did not hold in time")
+    sent, payload = payload, _field_sets.unlisted(payload)
     found = await execution.decode(codec.decode, payload, f"condition '{name}'")
     if is_exact:
         execution.compare("condition", name, payload, found)
-    return found
+    return _field_sets.restored(found, sent)

@@ -6,11 +6,12 @@ import functools
 import inspect
 import sys
 import types
+import weakref
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, overload
 
-from . import _cleanup, _defaults, _refusals
+from . import _cleanup, _defaults, _django, _dropped_calls, _field_sets, _refusals
 from . import _frames as frames
 from ._annotations import Annotation
 from ._attempts import Invocation, NestedCalls, current
@@ -161,8 +162,13 @@ class Step(Generic[P, R]):
             recorded = self._record(loop, args, kwargs)
             # Python's warning of a call that is never awaited shows this name.
             recorded.__qualname__ = self.name  # type: ignore[attr-defined]
+            loop.newest_step = weakref.ref(recorded, functools.partial(_dropped_calls.report, self.name))
             return recorded
-        if self._is_async and loop is None and sys._getframe(1).f_globals.get("__name__") == _ANYIO_THREADS:
+        caller = sys._getframe(1).f_globals.get("__name__")
+        if caller in _django.CALLERS and not _can_await(sys._getframe(1)):
+            function = sys.modules["asgiref.sync"].async_to_sync(self.function) if self._is_async else self.function
+            return function(*args, **kwargs)  # type: ignore[no-any-return]
+        if self._is_async and loop is None and caller == _ANYIO_THREADS:
             # Starlette takes a step for a plain function, and would drop the coroutine.
             run = sys.modules["anyio"].from_thread.run
             return run(functools.partial(self.function, *args, **kwargs))  # type: ignore[no-any-return]
@@ -232,6 +238,7 @@ class Step(Generic[P, R]):
     async def _record(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> R:
         if running() is not execution:
             raise InvalidInput(f"step {self.name} was called by a workflow, but awaited outside it")
+        execution.newest_step = None
         if (branch := execution.branch()).owed and _cleanup.depth() > branch.owed_depth:
             return await self._record_before_owed(execution, args, kwargs)
         codec = self._result.codec_of_call(self.function, args)
@@ -253,7 +260,8 @@ class Step(Generic[P, R]):
             if is_checked:
                 self._hazards.check_arguments(self.name, description, self._describer.describe(args, kwargs))
             what = f"the result of step '{self.name}'"
-            marked, payload = payload, _defaults.unmarked(payload)
+            sent, marked = payload, _field_sets.unlisted(payload)
+            payload = _defaults.unmarked(marked)
             result: R = await execution.decode(
                 codec.decode, payload, what, marked=None if marked is payload else marked
             )
@@ -261,7 +269,7 @@ class Step(Generic[P, R]):
                 if problem := mix_up(codec, result, payload):
                     execution.doubt(f"{what} may have changed: {problem}")
                 execution.compare("step", self.name, payload, result)
-            return result
+            return result if sent is marked else _field_sets.restored(result, sent)
         finally:
             execution.invocations.pop(call.number, None)
         try:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, NoReturn, Protocol, TypeVar, get_args, overload
 
-from . import _attempts, _defaults
+from . import _attempts, _defaults, _field_sets
 from . import _frames as frames
 from ._annotations import Annotation
 from ._codec import Codec
@@ -120,14 +120,14 @@ class Workflow(Generic[In, Out]):
     def __repr__(self) -> str:
         return f"<workflow {self.name} version {self.version}>"
 
-    async def _run(self, payload: bytes) -> Out:
-        given = parse(payload)
+    async def _run(self, sent: bytes) -> Out:
+        given = parse(payload := _field_sets.unlisted(sent))
         arguments = self._input.arguments(given, self.name)
         execution = required("a workflow")
         execution.workflow = self
         if arguments and given is not None and arguments[0] is not given:
             execution.compare("input", "", payload, arguments[0])
-            arguments = (await self._fixed(execution, arguments[0], given, payload),)
+            arguments = (_field_sets.restored(await self._fixed(execution, arguments[0], given, payload), sent),)
         elif given is None and self._input.records_default():
             value = await self._fixed(execution, default := self._input.default, given, payload)
             # Code may compare an unchanged default with `is`.

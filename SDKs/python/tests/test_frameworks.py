@@ -3,11 +3,11 @@
 import asyncio
 import contextlib
 
-import pydantic
 import pytest
 import sqlalchemy
 from asgiref.local import Local
 from asgiref.sync import async_to_sync
+from django.dispatch import Signal
 from sqlalchemy import orm
 from starlette.background import BackgroundTask
 
@@ -100,32 +100,12 @@ def test_a_step_fails_if_plain_code_drops_its_call_of_an_async_step():
     assert sent == [1, 1]
 
 
-class UserPatch(pydantic.BaseModel):
-    name: str | None = None
-    active: bool = True
+@pytest.mark.parametrize("method", ["send", "send_robust", "asend"])
+def test_an_async_step_runs_as_a_receiver_of_a_django_signal(method):
+    @flotilla.step
+    async def notify(sender: str, **_: object) -> str:
+        return sender
 
-
-def test_a_patch_whose_default_comes_back_as_set_is_logged(caplog):
-    @flotilla.workflow
-    async def update(patch: UserPatch) -> None:
-        pass
-
-    with flotilla.BlockingNode([update], memory=True) as node:
-        node.start(update, UserPatch(active=False)).result()
-        assert "UserPatch" not in caplog.text
-        node.start(update, UserPatch(name="Ann")).result()
-    assert "UserPatch.active" in caplog.text
-
-
-def test_a_patch_with_an_id_is_recognized_by_its_name(caplog):
-    class ProductUpdate(pydantic.BaseModel):
-        id: int
-        stock: int = 0
-
-    @flotilla.workflow
-    async def update(patch: ProductUpdate) -> None:
-        pass
-
-    with flotilla.BlockingNode([update], memory=True) as node:
-        node.start(update, ProductUpdate(id=1)).result()
-    assert "ProductUpdate.stock" in caplog.text
+    (signal := Signal()).connect(notify)
+    responses = getattr(signal, method)("ann")
+    assert (asyncio.run(responses) if method == "asend" else responses) == [(notify, "ann")]

@@ -1,0 +1,89 @@
+"""Calls of steps that workflow code does not await."""
+
+import asyncio
+
+import pytest
+
+import flotilla
+from support import echo, node_with, redeploy, result_of, until
+
+pytestmark = [pytest.mark.flotilla, pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")]
+
+
+def statement():
+    echo(1)
+
+
+def through_a_helper():
+    (lambda: echo(value=1))()
+
+
+def as_a_condition():
+    if not echo(False):
+        raise ValueError
+
+
+async def stopped(run):
+    async def check():
+        description = await run.describe()
+        return description["status"] in ("paused", "completed", "failed") and description
+
+    return await until(check)
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+@pytest.mark.parametrize("drop", [statement, through_a_helper, as_a_condition])
+async def test_a_dropped_call_pauses_the_run_before_its_next_step(drop, is_first):
+    shipped = []
+
+    @flotilla.step
+    async def ship() -> None:
+        shipped.append(1)
+
+    @flotilla.workflow
+    async def order() -> None:
+        if not is_first:
+            await echo(0)
+        drop()
+        await ship()
+
+    async with node_with(order) as node:
+        run = await node.start(order)
+        assert "step 'echo' was called without await" in (await stopped(run)).get("reason", "")
+        await run.resume()
+        assert ((await stopped(run))["status"], shipped) == ("paused", [])
+        await run.resume(accept=True)
+        await run.result()
+    assert shipped == [1]
+
+
+async def test_a_run_that_has_passed_a_dropped_call_continues():
+    drops = []
+
+    @flotilla.workflow
+    async def order() -> None:
+        if drops:
+            statement()
+        await echo(0)
+        await flotilla.Signal("go").receive()
+
+    async with node_with(order) as node:
+        await redeploy(run := await node.start(order), lambda: drops.append(1))
+        await run.signal("go", None)
+        assert (await stopped(run))["status"] == "completed"
+
+
+async def test_a_workflow_may_close_cancel_or_skip_a_call():
+    @flotilla.workflow(strict=True)
+    async def order() -> int:
+        echo(1).close()
+        asyncio.create_task(echo(2)).cancel()
+        calls = [echo(3)]
+        calls.clear()
+        calls.extend(map(echo, [4]))
+        for call in [*calls, echo(5)]:
+            if found := await call:
+                break
+        return found
+
+    assert await result_of(order) == 4
