@@ -168,7 +168,7 @@ type Retry struct {
 	// Jitter is the largest fraction by which a backoff is shortened (default: 0.2). A negative value means none.
 	Jitter float64
 	// AttemptTimeout limits one attempt, HeartbeatTimeout the time between its heartbeats, and TotalTimeout all
-	// attempts together. Each cancels the attempt's context, and fails the attempt whatever it then returns.
+	// attempts together. Each cancels the attempt's context.
 	AttemptTimeout, HeartbeatTimeout, TotalTimeout time.Duration
 	// CancelWithRun cancels the attempt's context when the run is cancelled.
 	CancelWithRun bool

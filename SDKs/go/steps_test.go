@@ -251,14 +251,11 @@ func TestTheFrameNumbersAreThoseOfTheHeader(t *testing.T) {
 		normalize(matches(t, "../c/flotilla.h", `FLOTILLA_(?:FRAME|FLAG)_(\w+ = \d+)`)))
 }
 
-func TestAValueThatAnAttemptReturnsAfterItsTimeoutDoesNotCount(t *testing.T) {
-	must(t, second(runOnce(t, Config{}, func(w *Context) (None, error) {
-		partial := func(ctx context.Context) ([]int, error) { <-ctx.Done(); return []int{1}, nil }
-		for _, policy := range []Retry{
-			{Attempts: 2, AttemptTimeout: 50 * time.Millisecond}, {Attempts: 2, HeartbeatTimeout: 50 * time.Millisecond},
-		} {
-			fails(t, second(Step(w, "list", partial, policy)), ErrStepTimedOut, "attempt 2")
-		}
-		return none, nil
-	})))
+func TestAValueThatAnAttemptReturnsAfterItsTimeoutCountsAndIsLogged(t *testing.T) {
+	var log journal
+	returns(t, 1)(runOnce(t, Config{Log: log.log}, func(w *Context) (int, error) {
+		late := func(ctx context.Context) (int, error) { <-ctx.Done(); return 1, nil }
+		return Step(w, "charge", late, Retry{Attempts: 2, AttemptTimeout: 50 * time.Millisecond})
+	}))
+	equal(t, strings.Count(log.String(), "after its timeout"), 1)
 }

@@ -51,10 +51,11 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 		}, func(err error) {
 			if err != nil {
 				w.fail(err, policy)
-			} else if w.hasTimedOut.Load() {
-				w.log(LevelWarning, "an attempt has returned after its timeout, so its result is discarded")
-				w.answer(w.answerFrame(nil, context.Canceled, false, true))
 			} else {
+				if w.hasTimedOut.Load() {
+					// A failure would repeat the effect of a step that has only finished late.
+					w.log(LevelWarning, "an attempt has returned a result after its timeout; if it is partial, return ctx.Err()")
+				}
 				w.answer(w.answerFrame(result, nil, false, false))
 			}
 		})

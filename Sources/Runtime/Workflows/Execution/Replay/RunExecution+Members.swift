@@ -75,10 +75,10 @@ extension RunExecution {
         throw await dropAttempt(of: heart.step)
     }
 
-    /// Call this when a recorded result decodes, and may have become another value.
+    /// Call this when an SDK suspects a loss, such as a recorded result that may have become another value.
     package func pauseUnlessAccepted(_ doubt: String) {
         if followsRelease4, !isAccepted {
-            _ = pause(doubt.cut(600), accepting: "continues with the value as it decodes now")
+            _ = pause(doubt.cut(600), accepting: "continues with what this code does")
         }
     }
 
