@@ -1,7 +1,10 @@
 """Notices a call of a step that workflow code discards, or takes for its result in a condition."""
 
 import dis
+import functools
 import sys
+import weakref
+from types import CodeType, FrameType
 
 from ._encoding import warn
 from ._execution import running
@@ -9,14 +12,24 @@ from ._execution import running
 _DISCARDS = ("POP_TOP", "POP_JUMP", "JUMP_IF", "TO_BOOL", "UNARY_NOT")
 
 
-def report(name: str, _: object) -> None:
+def watch(call: object, name: str, caller: FrameType) -> object:
+    """Watches a step's coroutine while the result is kept. The caller may be a helper that returns the coroutine."""
+    outer = caller.f_back or caller
+    origins = [(caller.f_code, caller.f_lasti), (outer.f_code, outer.f_lasti)]
+    return weakref.ref(call, functools.partial(_report, name, origins))
+
+
+def _report(name: str, origins: list[tuple[CodeType, int]], _: object) -> None:
     """For a coroutine that is freed before its start. That alone is no mistake: a loop over calls may end early."""
     if (execution := running()) is None or execution.is_over:
         return
     frame = sys._getframe(1)
     instructions = dis.get_instructions(frame.f_code)
-    done = [each.opname for each in instructions if each.offset <= frame.f_lasti and each.opname != "EXTENDED_ARG"]
-    if not (done and done[-1].startswith(_DISCARDS) and done[-2].startswith("CALL")):
+    done = [each for each in instructions if each.offset <= frame.f_lasti and each.opname != "EXTENDED_ARG"]
+    if not (done and done[-1].opname.startswith(_DISCARDS) and done[-2].opname.startswith("CALL")):
+        return
+    # Another call, such as `calls.pop()`, discards it on purpose.
+    if not any(code is frame.f_code and done[-2].offset <= offset < done[-1].offset for code, offset in origins):
         return
     problem = f"step '{name}' was called without await at {frame.f_code.co_filename}:{frame.f_lineno}, and does not run"
     warn(problem)

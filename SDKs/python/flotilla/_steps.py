@@ -6,7 +6,6 @@ import functools
 import inspect
 import sys
 import types
-import weakref
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, overload
@@ -162,7 +161,7 @@ class Step(Generic[P, R]):
             recorded = self._record(loop, args, kwargs)
             # Python's warning of a call that is never awaited shows this name.
             recorded.__qualname__ = self.name  # type: ignore[attr-defined]
-            loop.newest_step = weakref.ref(recorded, functools.partial(_dropped_calls.report, self.name))
+            loop.newest_step = _dropped_calls.watch(recorded, self.name, sys._getframe(1))
             return recorded
         caller = sys._getframe(1).f_globals.get("__name__")
         if caller in _django.CALLERS and not _can_await(sys._getframe(1)):

@@ -87,3 +87,14 @@ async def test_a_workflow_may_close_cancel_or_skip_a_call():
         return found
 
     assert await result_of(order) == 4
+
+
+async def test_a_workflow_may_remove_a_call_that_it_has_stored():
+    @flotilla.workflow
+    async def order() -> None:
+        calls = {"mail": echo(1), "text": echo(2)}
+        calls.pop("text")
+        await asyncio.gather(*calls.values())
+
+    async with node_with(order) as node:
+        assert (await stopped(await node.start(order)))["status"] == "completed"
