@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import enum
 import inspect
+import re
 import types
 import typing
 from collections.abc import Callable, Iterator
@@ -313,7 +314,10 @@ def _is_shown(problem: BaseException, item: object) -> bool:
         return True
     is_argument = any(type(each) is type(item) and each == item for each in problem.args)
     # A further copy of a long text would displace other attributes.
-    return len(text := str(item)) <= _CUT_MESSAGE_MAX and (is_argument or text in str(problem))
+    if len(text := str(item)) > _CUT_MESSAGE_MAX:
+        return False
+    # A short secret may be part of a longer number by chance, and the end of a long message is not recorded.
+    return is_argument or bool(re.search(rf"(?<!\w){re.escape(text)}(?!\w)", str(problem)[:_CUT_MESSAGE_MAX]))
 
 
 def _texts(item: object) -> list[str]:

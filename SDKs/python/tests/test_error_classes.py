@@ -745,3 +745,16 @@ async def test_a_frozen_error_passes_through_a_context_manager():
     assert await result_of(order) == "tea"
     with pytest.raises(AttributeError):
         SoldOut("tea").item = "coffee"
+
+
+@pytest.mark.parametrize("message", ["order 41235 is declined", "." * 20_000 + "123"], ids=["by chance", "cut off"])
+async def test_a_private_attribute_is_not_kept_if_the_recorded_message_does_not_show_it(message):
+    @flotilla.error
+    class WrongCode(Exception):
+        def __init__(self):
+            self._code = "123"
+
+        def __str__(self):
+            return message
+
+    assert [hasattr(error, "_code") for error in await caught(WrongCode)] == [False, False]
