@@ -38,6 +38,6 @@ def before_spawn() -> None:
     if _is_supervising(threading.get_ident()):
         for host in list(_hosts):
             if host.failure is None and host.loop.is_running() and host.loop is not asyncio._get_running_loop():
-                log.info("closing the node: %s", _REASON)
+                log.warning("closing the node: %s; the serving process must open its own", _REASON)
                 asyncio.run_coroutine_threadsafe(host.stop(), host.loop).result()
                 host.failure = Stopped(f"the node is closed: {_REASON}")

@@ -28,6 +28,7 @@ def test_the_serving_process_of_a_reloader_runs_the_steps(module, tmp_path):
     """
     ended = python(code, tmp_path)
     assert (ended.stdout, ended.returncode) == ("True\n", 0), ended.stderr
+    assert "closing the node" in ended.stderr
     assert "Traceback" not in ended.stderr
 
 
