@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
-from . import _django, _failures, _flask, _renames, _sqlalchemy, _subtasks
+from . import _django, _failures, _field_sets, _flask, _renames, _sqlalchemy, _subtasks
 from . import _frames as frames
 from ._calls import Call
 from ._codec import Codec
@@ -104,7 +104,8 @@ class Attempt(Work):
         payload, is_exact = codec.check(result, is_internal=True)
         # Version 0.2.0 would pass the list to the model. Without it, the workflow records the defaults.
         payload = mark_unset(result, payload, codec.has_models and self.execution.is_upgraded)
-        payload = codec.with_field_sets(result, payload, self.execution.is_upgraded)
+        if codec.has_patches:
+            payload = _field_sets.listed(result, payload, self.execution.is_upgraded)
         return payload, 0 if is_exact or b"{" not in payload else frames.INEXACT
 
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:

@@ -153,7 +153,7 @@ class Client(FleetRequests):
         name, version = identify(workflow, settings.get("version"))
         decode = decoder(returns) if isinstance(workflow, str) else workflow._output.decode
         id, options, signal = settings.get("id"), settings.get("options"), settings.get("signal")
-        body = {"type": name, "input": input_codec(workflow, version).plain(input, is_internal=True)} | present(
+        body = {"type": name, "input": input_codec(workflow, version).plain_input(input)} | present(
             id=id,
             version=version,
             attributes=checked_attributes(settings.get("attributes")),

@@ -74,21 +74,22 @@ class Codec:
         #: The classes of enums' members that only a `Literal` names compete too.
         self._choices = [*self.unions, list(itertools.chain(*literals))]
         self.has_models = any(_pydantic.owns(part) for part in parts)
+        self.has_patches = any(_pydantic.owns(part) and _pydantic.is_patch(part) for part in parts)
         for hazard in itertools.chain(_secrets(parts), *map(_ambiguities, unions)) if what else ():
             warn(f"{what} {hazard}")
 
     def encode(self, value: object, is_internal: bool = False) -> bytes:
         """Returns a value's JSON, or raises `Unencodable`. An internal value is read only through this type."""
         payload = self.check(value, is_internal)[0]
-        return self.with_field_sets(value, payload) if is_internal else payload
+        if is_internal and self.has_patches:
+            _field_sets.warn_of_unset(value, payload)
+        return payload
 
-    def with_field_sets(self, value: object, payload: bytes, is_upgraded: bool = False) -> bytes:
-        """Makes a value's JSON tell which fields of its models are unset."""
-        if not self.has_models or self.is_foreign:
-            return payload
-        return _field_sets.listed(
-            value, payload, None if is_upgraded else lambda less: _is_exact(self._change(value, less))
-        )
+    def plain_input(self, value: object) -> Any:
+        """Like `plain`, for a client's start, in which a patch lists its unset fields."""
+        if self.has_patches and not self.is_foreign:
+            return parse(_field_sets.listed(value, self.check(value, is_internal=True)[0]))
+        return self.plain(value, is_internal=True)
 
     def plain(self, value: object, is_internal: bool = False) -> Any:
         """Like `encode`, for a member of a request."""

@@ -1,13 +1,17 @@
-"""Keeps `model_fields_set`. The JSON of a model holds its defaults, and a further member lists the unset ones."""
+"""Keeps `model_fields_set`. The JSON of a patch holds its defaults, and a further member lists the unset ones.
+
+Only a client's start and a step's result have such lists. The engine compares messages and the inputs of children with
+earlier records, and other languages may read them as maps.
+"""
 
 import dataclasses
 import functools
 import json
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, TypeVar
 
-from . import _converters, _pydantic
+from . import _converters
 from ._encoding import encode, warn
 from .errors import Unencodable
 
@@ -20,34 +24,32 @@ MARK = encode(_MEMBER)
 _BYTES_MAX = 4_000_000
 
 
-def listed(value: object, payload: bytes, is_faithful: Callable[[bytes], bool] | None = None) -> bytes:
-    """Adds the lists to a value's JSON.
-
-    Pass `is_faithful` if version 0.2.0 may read it, because that hands the list to the model. A patch that does not
-    ignore unknown members then omits its fixed defaults instead, if the function accepts that JSON.
-    """
-    given, is_changed, has_omitted = json.loads(payload), False, False
-    for model, members in list(_models(value, given)):
-        kind: Any = type(model)
-        keys = _keys_in(members, kind)
-        if not (unset := [name for name in keys if name not in model.model_fields_set]):
-            continue
-        if is_faithful is None or kind.model_config.get("extra") in (None, "ignore"):
+def listed(value: object, payload: bytes, is_upgraded: bool = False) -> bytes:
+    """Adds the lists to a value's JSON. Version 0.2.0 hands a list to its model, which must then ignore it."""
+    given, is_changed = json.loads(payload), False
+    for kind, members, unset in list(_with_unset(value, given)):
+        if is_upgraded or kind.model_config.get("extra") in (None, "ignore"):
             members[_MEMBER], is_changed = unset, True
-        elif _pydantic.is_patch(kind):
-            for name in unset:
-                if _pydantic.has_fixed_default(model, name):
-                    members.pop(keys[name], None)
-                    is_changed = has_omitted = True
-                else:
-                    _warn_of_set(f"the unset {kind.__qualname__}.{name}")
+        else:
+            _warn_of_set(f"the unset {kind.__qualname__}.{unset[0]}")
     if not is_changed:
         return payload
-    marked = encode(given)
-    if len(marked) > _BYTES_MAX or (has_omitted and is_faithful and not is_faithful(unlisted(marked))):
-        _warn_of_set(f"an unset field in a {type(value).__qualname__}")
+    if len(marked := encode(given)) > _BYTES_MAX:
+        warn_of_unset(value, payload)
         return payload
     return marked
+
+
+def warn_of_unset(value: object, payload: bytes) -> None:
+    """For JSON that gets no lists."""
+    for kind, _, unset in _with_unset(value, json.loads(payload)):
+        _warn_of_set(f"the unset {kind.__qualname__}.{unset[0]}")
+
+
+def _with_unset(value: object, given: Any) -> Iterator[tuple[Any, dict[str, Any], list[str]]]:
+    for model, members in _models(value, given):
+        if unset := [name for name in _keys_in(members, type(model)) if name not in model.model_fields_set]:
+            yield type(model), members, unset
 
 
 def _warn_of_set(what: str) -> None:

@@ -48,8 +48,7 @@ class _Message:
             raise
         if not payload:
             raise TimedOut(f"{what} '{self.name}' did not arrive in time")
-        value = await call.execution.decode(self._decode, _field_sets.unlisted(payload), f"{what} '{self.name}'")
-        return _field_sets.restored(value, payload)
+        return await call.execution.decode(self._decode, payload, f"{what} '{self.name}'")
 
 
 class Signal(_Message, Generic[Value]):
@@ -132,8 +131,7 @@ class Query(Generic[Value, Reply]):
 
         def respond(payload: bytes) -> bytes:
             try:
-                given = parse(_field_sets.unlisted(payload))
-                arguments = [_field_sets.restored(convert(self._codec.decode, given), payload)] if takes_input else []
+                arguments = [convert(self._codec.decode, parse(payload))] if takes_input else []
             except ValueError as error:
                 raise UndecodableInput(f"the input of query '{self.name}' does not decode: {error}") from None
             return self._output.encode(context.copy().run(function, *arguments))
@@ -209,7 +207,9 @@ async def condition(
             if value is None:
                 return None
             encoded, is_exact = codec.check(value, is_internal=True)
-            return codec.with_field_sets(value, encoded, execution.is_upgraded)
+            if codec.has_patches:
+                _field_sets.warn_of_unset(value, encoded)
+            return encoded
         except Exception as problem:
             failures.append(problem)
             execution.note_error(problem)
@@ -229,8 +229,7 @@ async def condition(
         call.look = None
     if not payload:
         raise TimedOut(f"condition '{name}' did not hold in time")
-    sent, payload = payload, _field_sets.unlisted(payload)
     found = await execution.decode(codec.decode, payload, f"condition '{name}'")
     if is_exact:
         execution.compare("condition", name, payload, found)
-    return _field_sets.restored(found, sent)
+    return found

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, get_args, get_origin, overload
 
-from . import _field_sets
 from ._annotations import Annotation
 from ._codec import Codec
 from ._decoding import Decoder, convert, decoder, parse
@@ -109,10 +108,7 @@ class Object(Generic[S]):
             return encode(convert(self._decode, parse(payload)))
         method, given = self._methods[name], parse(payload)
         state = State(convert(self._decode, given["state"]))
-        sent = encode(given["input"]) if _field_sets.MARK in payload else b""
-        input = parse(_field_sets.unlisted(sent)) if _field_sets.MARK in sent else given["input"]
-        arguments = method._input.arguments(input, f"{self.name}.{name}")
-        output = method.function(state, *(_field_sets.restored(each, sent) for each in arguments))
+        output = method.function(state, *method._input.arguments(given["input"], f"{self.name}.{name}"))
         payload, is_exact = self._check(state.value)
         if not is_exact:
             # Members that the type lacks would later look like a change of the code.

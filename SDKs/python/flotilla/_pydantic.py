@@ -1,6 +1,5 @@
 """Types that pydantic converts. Nothing here imports it before the application has."""
 
-import contextlib
 import dataclasses
 import functools
 import inspect
@@ -8,9 +7,7 @@ import json
 import types
 from collections import deque
 from collections.abc import Callable, Set
-from datetime import date
 from typing import Annotated, Any, Literal, get_args, get_origin
-from uuid import UUID
 
 
 def owns(kind: object) -> bool:
@@ -118,22 +115,11 @@ def dump(value: Any, by_alias: bool, omits_unset: bool, order: Callable[[Any], b
     return dumped
 
 
-def has_fixed_default(model: Any, name: str) -> bool:
-    """Whether a field holds what its reader would fill in."""
-    field = type(model).model_fields[name]
-    with contextlib.suppress(Exception):
-        default = field.default_factory() if field.default_factory in (list, dict, set) else field.default
-        # A time or an ID may have been drawn at import.
-        return not isinstance(default, date | UUID) and bool(vars(model)[name] == default)
-    return False
-
-
-@functools.lru_cache(maxsize=1_024)
 def is_patch(model: Any) -> bool:
     """A patch is named like one, or it requires no field and some of its defaults are None."""
     if "Patch" in model.__name__ or "Update" in model.__name__:
         return True
-    fields = model.model_fields.values()
+    fields = getattr(model, "model_fields", {}).values()
     return any(field.default is None for field in fields) and not any(field.is_required() for field in fields)
 
 

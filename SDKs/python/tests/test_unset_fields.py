@@ -1,4 +1,4 @@
-"""A model's unset fields stay unset, and keep the values that their sender saw."""
+"""A patch's unset fields stay unset, and keep the values that their sender saw."""
 
 import json
 from dataclasses import dataclass
@@ -21,6 +21,10 @@ class Price(BaseModel):
     currency: str = Field("EUR", alias="Currency")
 
 
+class PricePatch(Price):
+    pass
+
+
 class Product(BaseModel):
     name: str | None = None
     active: bool = True
@@ -41,88 +45,112 @@ GIVEN = {"stock": 0, "prices": {1: [{"cents": 5}, {}]}}
 
 
 @pytest.mark.parametrize("kind", [Product, Closed, Open])
-async def test_a_patch_keeps_its_set_fields_wherever_it_is_sent(kind):
+async def test_a_patch_keeps_its_set_fields_as_the_result_of_a_step(kind):
     seen = []
-    signal, update, query = flotilla.Signal("s", kind), flotilla.Update("u", kind), flotilla.Query("q", kind)
-    products = flotilla.Object("products", 0)
-
-    @products.method
-    def edit(state, patch: kind) -> None:
-        seen.append(patch)
 
     @flotilla.step
-    async def check(patch: kind) -> kind:
-        return patch
+    async def load() -> kind:
+        return kind(**GIVEN)
 
     @flotilla.workflow(strict=True)
-    async def inner(patch: kind) -> None:
-        if flotilla.current_run().execution < 2:
-            await flotilla.continue_as_new(patch)
-        await signal.send("main", patch)
+    async def main() -> None:
+        seen.append((await load()).model_dump(exclude_unset=True))
 
-    @flotilla.workflow(strict=True)
-    async def main(patch: kind) -> None:
-        query.answer(lambda patch: seen.append(patch))
-        await flotilla.child(inner, patch)
-        await flotilla.call(edit, "tea", patch)
-        request = await update.receive()
-        await request.reply(None)
-        seen.extend([patch, request.input, await check(patch), await signal.receive(), await signal.receive()])
-        seen.append(await flotilla.condition(lambda: patch, returns=kind))
-
-    async with node_with(main, inner, products) as node:
-        run = await node.start(main, patch := kind(**GIVEN), id="main", signal=(signal, patch))
-        await run.update(update, patch)
-        await run.result()
-        await run.query(query, patch)
+    async with node_with(main) as node:
+        await (run := await node.start(main)).result()
         await flotilla.testing.replay([main], await run.history())
-    assert len(seen) >= 14
-    assert [(each, each.model_dump(exclude_unset=True)) for each in seen] == [(patch, GIVEN)] * len(seen)
+    assert seen[0] == seen[-1] == GIVEN
+
+
+async def test_a_patch_keeps_its_set_fields_as_the_input_of_a_start(caplog):
+    @flotilla.workflow(strict=True)
+    async def main(patch: Product) -> bool:
+        return patch.model_dump(exclude_unset=True) == GIVEN
+
+    async with node_with(main) as node:
+        assert await (await node.start(main, Product(**GIVEN))).result()
+    assert "comes back as set" not in caplog.text
 
 
 def test_an_unset_field_keeps_the_value_that_its_sender_drew_or_changed():
-    class Cart(BaseModel):
+    class CartPatch(BaseModel):
         id: UUID = Field(default_factory=uuid4)
         items: list[str] = []
 
     @dataclass
     class Visit:
-        carts: tuple[Cart, ...]
+        carts: tuple[CartPatch, ...]
 
-    codec, visit = Codec(Visit), Visit((Cart(),))
+    codec, visit = Codec(Visit), Visit((CartPatch(),))
     visit.carts[0].items.append("tea")
-    sent = codec.encode(visit, is_internal=True)
+    sent = _field_sets.listed(visit, codec.encode(visit))
     back = _field_sets.restored(codec.decode(json.loads(_field_sets.unlisted(sent))), sent)
     assert (back, back.carts[0].model_fields_set) == (visit, set())
 
 
-def test_other_readers_get_the_defaults_and_nothing_that_their_model_forbids():
+async def test_other_inputs_have_all_their_defaults_and_no_list():
     @flotilla.workflow
-    async def foreign(price: Price) -> None: ...
+    async def foreign(patch: PricePatch) -> None: ...
 
-    plain = {"cents": 1, "Currency": "EUR"}
-    assert Codec(Price).plain(Price(cents=1), True) == plain | {"$flotilla.unset.defaults": ["currency"]}
-    assert foreign._input.annotation.codec.plain(Price(cents=1), True) == plain
-    for kind in Closed, Open:
-        assert kind.model_validate_json(Codec(kind).encode(kind(**GIVEN), True)) == kind(**GIVEN)
-
-
-async def test_a_reader_without_the_model_does_not_see_the_list():
     @flotilla.workflow
-    async def main() -> Any:
-        return await flotilla.Signal("price", dict[str, int | str]).receive()
+    async def ordinary(price: Price) -> int:
+        return price.cents
 
-    async with node_with(main) as node:
-        run = await node.start(main, signal=(flotilla.Signal("price", Price), Price()))
-        assert await run.result() == {"cents": 0, "Currency": "EUR"}
+    class ClosedPatch(Price, extra="forbid"):
+        pass
+
+    @flotilla.workflow
+    async def closed(patch: ClosedPatch) -> int:
+        return patch.cents
+
+    async with node_with(foreign, ordinary, closed) as node:
+        for workflow, kind in (foreign, PricePatch), (ordinary, Price), (closed, ClosedPatch):
+            run = await node.start(workflow, kind())
+            assert (await run.describe())["input"] == {"cents": 0, "Currency": "EUR"}
+
+
+async def test_a_message_with_a_patch_equals_its_plain_json_and_is_logged(caplog):
+    class StockUpdate(BaseModel):
+        id: int
+        stock: int = 0
+
+    edits = flotilla.Object("edits", 0)
+
+    @edits.method
+    def edit(state, patch: StockUpdate) -> int:
+        state.value += 1
+        return state.value
+
+    async with node_with(edits) as node:
+        for patch in {"id": 1, "stock": 0}, StockUpdate(id=1):
+            assert "StockUpdate.stock" not in caplog.text
+            assert await node.call(edit, "tea", patch, id="once") == 1
+    assert "StockUpdate.stock" in caplog.text
+
+
+async def test_a_child_with_a_patch_matches_the_record_of_its_plain_json():
+    inputs = [{"cents": 0, "Currency": "EUR"}]
+
+    @flotilla.workflow
+    async def inner(patch: PricePatch) -> int:
+        return patch.cents
+
+    @flotilla.workflow(strict=True)
+    async def main() -> None:
+        await flotilla.child(inner, inputs[-1])
+
+    async with node_with(main, inner) as node:
+        await (run := await node.start(main)).result()
+        inputs.append(PricePatch())
+        await flotilla.testing.replay([main], await run.history())
 
 
 async def test_a_result_that_looks_like_the_list_is_kept():
     own = {"$flotilla.unset.defaults": ["cents"]}
 
     @flotilla.step
-    async def fetch() -> tuple[Price, Any]:
-        return Price(), own
+    async def fetch() -> tuple[PricePatch, Any]:
+        return PricePatch(), own
 
     @flotilla.workflow
     async def main() -> Any:
@@ -133,13 +161,13 @@ async def test_a_result_that_looks_like_the_list_is_kept():
 
 async def test_equal_inputs_start_one_run_whichever_defaults_they_set():
     @flotilla.workflow
-    async def main(price: Price) -> int:
+    async def main(price: PricePatch) -> int:
         return price.cents
 
-    prices = [Price(), Price(cents=0), {"cents": 0, "Currency": "EUR"}]
+    prices = [PricePatch(), PricePatch(cents=0), {"cents": 0, "Currency": "EUR"}]
     async with node_with(main) as node:
         for id, order in ("a", prices), ("b", prices[::-1]):
             for price in order:
                 await node.start(main, price, id=id)
             with pytest.raises(flotilla.Conflict):
-                await node.start(main, Price(cents=1), id=id)
+                await node.start(main, PricePatch(cents=1), id=id)
