@@ -98,6 +98,12 @@ package struct ReplayMarker: Hashable, Sendable {
         case uncollected
         /// This step directly followed a message, and its branch was cancelled before it started.
         case unhandled
+        /// A call of this name has taken a record from before a wait that the function had passed.
+        case postponed
+        /// From this call on, concurrent branches have called its name in the order of their starts, or against it.
+        case ascending, descending
+        /// The function has repeated a wait of this name after it had got the run's cancellation.
+        case uncancelled
     }
 
     package static let queuedChildren = ReplayMarker(.queued, RecordKey(.step, StepKey("children", 0)))
@@ -108,7 +114,7 @@ package struct ReplayMarker: Hashable, Sendable {
 
     package init(_ kind: Kind, _ call: RecordKey) {
         (self.kind, self.call) = (kind, call)
-        if [.edited, .positional, .shifted, .drawn, .overtaken, .overlapping].contains(kind) {
+        if [.edited, .positional, .shifted, .drawn, .overtaken, .overlapping, .postponed, .uncancelled].contains(kind) {
             self.call.key.occurrence = 0
         }
     }

@@ -54,6 +54,7 @@ extension Run {
             markers.filter { $0.marker.kind == .reserved }.map { ReplayMarker(.edited, $0.marker.call) })
         func warning(_ marker: ReplayMarker) -> String? {
             if marker.kind == .uncollected, cancellation == nil { return nil }
+            if marker.kind == .uncancelled, status == .cancelled { return nil }
             guard corrected.contains(marker) else { return marker.warning }
             return
                 "calls of \(marker.call.kind) '\(marker.call.key.name)' were added, moved or changed among the recorded ones"
@@ -140,6 +141,12 @@ extension ReplayMarker {
         case .unhandled:
             "step \(call.key) was cancelled before it started, so the message right before it was received and not "
                 + "handled; 'workflow history' has its value, and a shield around the handler prevents this"
+        case .postponed:
+            "step '\(call.key.name)' was recorded before a wait that this code passes first, so the call after that wait "
+                + "is skipped; that is right only if the step has moved"
+        case .uncancelled:
+            "the function has caught its cancellation and waits for '\(call.key.name)' again; unless that is cleanup, "
+                + "terminate the run, and let the code rethrow that error"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
         case .retried, .redone, .restarted, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced,
             .inDoubt,
@@ -147,7 +154,7 @@ extension ReplayMarker {
             .inexact,
             .stale, .sentEarlier,
             .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared,
-            .queued:
+            .queued, .ascending, .descending:
             nil
         }
     }

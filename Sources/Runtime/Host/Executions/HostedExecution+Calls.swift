@@ -17,8 +17,12 @@ extension HostedExecution {
             let expiry = try await execution.timer(try duration(of: call), name: call.name)
             state.withLock { $0.handles.failures[call.call] = expiry }
         case .now: reply.payload = JSONText.integer(try await context.now(call.name).nanoseconds).bytes
-        case .random: reply.payload = try JSONCoding.encode(try await context.random(call.name))
-        case .uuid: reply.payload = JSONText.string(try await context.uuid(call.name)).bytes
+        case .random:
+            let value = try await execution.inBranch(branch(of: call)) { try await context.random(call.name) }
+            reply.payload = try JSONCoding.encode(value)
+        case .uuid:
+            let value = try await execution.inBranch(branch(of: call)) { try await context.uuid(call.name) }
+            reply.payload = JSONText.string(value).bytes
         case .isCancelled: reply.payload = JSONText.bool(try await context.isCancelled(call.name)).bytes
         case .patched: reply.payload = JSONText.bool(try await context.patched(call.name)).bytes
         case .checkpoint, .latest, .emit, .setAttributes, .attributes: reply.payload = try await context.record(call)
@@ -37,7 +41,7 @@ extension HostedExecution {
             let occurrence = UInt64(try call.options("occurrence").count("occurrence") ?? 0)
             let label = call.name.isEmpty ? nil : StepKey(call.name.cut(WorkflowLimits.nameBytesMax), occurrence)
             reply.payload = try await execution.fixDefaults(try call.value.bytes, of: label)
-        case .branch: try await serve(scope: call.call, of: call.call)
+        case .branch: try await execution.inBranch([call.call]) { _ = try await serve(scope: call.call, of: call.call) }
         case .timeout:
             try await context.withTimeout(try duration(of: call), name: call.name) {
                 _ = try await serve(scope: call.call, of: call.call)
@@ -52,6 +56,12 @@ extension HostedExecution {
         case .map: reply.payload = try await map(call).canonicalBytes
         default: throw FrameOptions.invalid("a workflow function cannot send a \(call.kind) frame")
         }
+    }
+
+    /// A host that runs branches itself numbers them. Released callers could send any options here.
+    private func branch(of call: Frame) -> [UInt32] {
+        call.options.isEmpty
+            ? [] : (try? JSONCoding.decode([String: [UInt32]].self, from: call.options))?["branch"] ?? []
     }
 
     private func duration(of call: Frame) throws -> Duration {

@@ -12,9 +12,11 @@ extension Run {
             switch ReplayMarker(key)?.kind {
             case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?, .idle?, .received?, .batch?, .shielded?,
                 .queued?,
-                .spared?, .recomputed?, .unwritten?, .cutOff?, .sentEarlier?, .uncollected?, .unhandled?:
+                .spared?, .recomputed?, .unwritten?, .cutOff?, .sentEarlier?, .uncollected?, .unhandled?, .ascending?,
+                .descending?, .uncancelled?:
                 return
-            case .added?, .bypassed?, .edited?, .shifted?, .drawn?, .ignoredMember?, .overtaken?, .overlapping?:
+            case .added?, .bypassed?, .edited?, .shifted?, .drawn?, .ignoredMember?, .overtaken?, .overlapping?,
+                .postponed?:
                 if step.recordedAt >= moment { return }
             default: break
             }

@@ -7,6 +7,8 @@ package struct BranchScope: Sendable {
 
     /// What recorded names begin with in this branch of a `map`.
     var prefix = ""
+    /// The numbers of the enclosing branches of a hosted function, outermost first.
+    var path: [UInt32] = []
     /// The cancellation of the run does not reach calls here.
     var isShielded = false
     /// The innermost `compensating` scope.

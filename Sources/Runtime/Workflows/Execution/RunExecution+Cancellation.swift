@@ -26,6 +26,14 @@ extension RunExecution {
         restore(.late)
     }
 
+    /// A loop that catches every error also drops the cancellation, and a second request does not reach it.
+    func warnIfLooping(at wait: RecordKey) {
+        guard wait.key.occurrence > 0, wait.kind != .step || ConditionKey(step: wait.key) != nil, followsRelease4,
+            !isRecorded(wait)
+        else { return }
+        warn(ReplayMarker(.uncancelled, RecordKey(.step, wait.key)))
+    }
+
     /// Sets what the current task has observed after a call, whichever task resumed it.
     func restore(_ observation: CancellationObservers.Observation?) {
         // The parent of a cancelled task discards its error, so that task must not pass an observation on.

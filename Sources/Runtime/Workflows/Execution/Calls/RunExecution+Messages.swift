@@ -156,6 +156,7 @@ extension RunExecution {
         try checkOutsideStep("awakeable '\(name)'")
         let awakeable = count(BranchScope.name(name), counter: .awakeables)
         let record = RecordKey(.awakeable, awakeable)
+        try checkBranch(of: record)
         let reply = try await schedule(record, .record) { [self] in
             var writer = ProtobufWriter()
             writer.fixed64(1, environment.random())

@@ -202,6 +202,8 @@ extension RunExecution {
         let step = count(name.isEmpty ? kind : "\(kind)/\(name)", counter: .steps)
         let record = RecordKey(.step, step)
         try checkRecord(ofValue: step)
+        // Branches that read the clock together get almost the same time.
+        if kind != "$now" { try checkBranch(of: record) }
         guard mayWriteBehind(record) else { return try await value(at: step, compute) }
         try admit(value: step)
         let bytes = try encode(compute(environment), "the result of step \(step)")

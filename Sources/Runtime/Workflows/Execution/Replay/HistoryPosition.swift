@@ -21,6 +21,9 @@ struct HistoryPosition {
     private(set) var ofRepeatedWaits = Int64.min
     /// The time of the latest outcome of a step that was the first of its name.
     private(set) var ofFirstSteps = Int64.min
+    /// The time of the latest sleep, message or condition that followed all outcomes before it. In a loop over a set, a
+    /// step that takes its record early makes the waits before that record come late.
+    private(set) var ofOrderlyWaits = Int64.min
     /// The wait for a message that has ended last.
     private(set) var lastWait: StepKey?
     /// The outcome of a step or a wait that was delivered last.
@@ -52,6 +55,9 @@ struct HistoryPosition {
         guard ignored.isEmpty || ignored.remove(RecordKey(place.kind, place.key)) == nil else { return }
         ofRecords = max(ofRecords, place.time)
         guard kind != .record else { return }
+        if kind == .wait, place.time > ofWaits, place.kind != .step || ConditionKey(step: place.key) != nil {
+            ofOrderlyWaits = place.time
+        }
         ofWaits = max(ofWaits, place.time)
         if place.kind != .receipt { withoutReceipts = max(withoutReceipts, place.time) }
         if place.kind == .receipt, place.key.occurrence > 0 { ofRepeatedWaits = max(ofRepeatedWaits, place.time) }

@@ -77,6 +77,20 @@ extension RunExecution {
             accepting: "gives the call that record, so that it does not run")
     }
 
+    /// A step that has moved behind a wait looks like the next call of a loop that skips an earlier iteration.
+    func checkPostponed(_ step: RecordKey, recordedAt time: Int64) throws {
+        let overtaken = ReplayMarker(.overtaken, step)
+        let isPostponed = state.withLock { state in
+            let position = state.scheduler.position
+            return time < position.ofOrderlyWaits && position.added.isEmpty && !state.matcher.hasJumps
+                && !state.markers.contains(overtaken)
+        }
+        guard isPostponed, !step.key.hasKey, time > recorded.replayBaseline, recorded.steps[overtaken.key] == nil,
+            followsRelease4
+        else { return }
+        try report(ReplayMarker(.postponed, step), accepting: "gives the call that record, so that it does not run")
+    }
+
     private func report(_ marker: ReplayMarker, pauses: Bool = false, accepting: String) throws {
         guard pauses || isStrict && recorded.steps[marker.key] == nil else {
             notes?.note(loss: marker.warning ?? "")

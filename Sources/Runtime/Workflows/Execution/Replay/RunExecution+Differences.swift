@@ -452,8 +452,12 @@ extension RunExecution {
             state.withLock { $0.unclaimed.firstUndo } == nil
             ? "lets the error take effect, and the steps from that record on are never undone"
             : "lets the error take effect, although other undo steps have run already"
+        // A handler of the error looks like an added step, and a rollback does not undo it.
+        let added = state.withLock { $0.scheduler.position.ofAddedStep > .min ? $0.scheduler.position.latest : nil }
+        let check = added.map { "step \($0.key) has run as an added call, so first check whether it has undone work; " }
         return pause(
             "the run \(effect) during replay, before the recorded \(record): \("\(error)".cut(600))",
+            remedy: (check ?? "") + "roll back or fix the code",
             accepting: accepting,
             stack: state.withLock { $0.lifecycle.errorStack })
     }

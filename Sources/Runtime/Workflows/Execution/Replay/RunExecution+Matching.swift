@@ -58,6 +58,7 @@ extension RunExecution {
                 return step
             }
             if recorded.lastPlace != 0 { try checkRecord(of: step, undo, isClosure: true) }
+            try checkBranch(of: RecordKey(.step, step))
             if step.occurrence > 0, recorded.timers.count > 0 { try checkPoll(step) }
             return step
         }

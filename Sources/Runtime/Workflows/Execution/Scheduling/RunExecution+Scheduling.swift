@@ -25,6 +25,7 @@ extension RunExecution {
         if traits.listens, semantics == .v2 {
             if observesCancellation(observation) { return .cancelled }
             traits.listens = observation == nil || observation == .owed
+            if !traits.listens, kind == .wait { warnIfLooping(at: record) }
         }
         let addedAt = kind == .wait ? positionIfAdded(record) : nil
         defer { if let addedAt { noteEnd(of: record, addedAt: addedAt) } }
@@ -205,6 +206,7 @@ extension RunExecution {
         }
         if isLate, let known { try checkPatches(before: record, recordedAt: known.place.time) }
         if kind == .step, let known { try checkBatch(of: record, recordedAt: known.place.time) }
+        if isLate, let known { try checkPostponed(record, recordedAt: known.place.time) }
         return known
     }
 

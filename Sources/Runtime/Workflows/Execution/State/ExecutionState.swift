@@ -46,6 +46,7 @@ struct ExecutionState {
     var batches = MessageBatches()
     var idle = IdlePositions()
     var movedBranches = MovedBranches()
+    var branchOrder = BranchOrder()
     var tokens = TokenMask()
     /// The markers that this execution has recorded, of those that a run gets only once.
     var markers: Set<ReplayMarker> = []

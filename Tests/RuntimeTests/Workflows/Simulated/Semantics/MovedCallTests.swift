@@ -227,6 +227,33 @@ import Testing
         }
     }
 
+    @Test(
+        "a loop that skips its first charge does not skip the second unnoticed", arguments: [false, true],
+        [false, true])
+    func skippedIteration(sleeps: Bool, isStrict: Bool) async throws {
+        @Sendable func billing(from first: Int) -> [any RegisterableWorkflow] {
+            code(isStrict: isStrict) { context in
+                for month in 0..<2 {
+                    if month >= first { try await world.step("charge", context) }
+                    if sleeps {
+                        try await context.sleep(for: .seconds(100))
+                    } else {
+                        _ = try await context.receive(WorkflowSignal<Int>("renew"))
+                    }
+                }
+            }
+        }
+        try await play(billing(from: 0)) { simulation in
+            try await deploy(billing(from: 1), simulation)
+            try await simulation.signal("run", WorkflowSignal<Int>("renew"), 1)
+            await simulation.advance(by: .seconds(110))
+            let text = try await isStrict ? pauseReason(simulation) : warnings(simulation)
+            #expect(text.contains("was recorded before a wait"))
+            try await deploy(billing(from: 0), simulation)
+        }
+        #expect(world.effects == ["charge", "charge"])
+    }
+
     @Test("a map does not tolerate the failure of a branch that had succeeded")
     func toleratedBug() async throws {
         @Sendable func shipping(hasBug: Bool) -> [any RegisterableWorkflow] {

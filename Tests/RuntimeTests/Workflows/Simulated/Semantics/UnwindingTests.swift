@@ -122,6 +122,38 @@ import Testing
         }
     }
 
+    @Test("the pause for an early error names the step that its handler has run")
+    func handlerStep() async throws {
+        @Sendable func code(hasBug: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if hasBug {
+                    try await world.step("refund", context)
+                    throw Bug()
+                }
+                _ = try await context.receive(Semantics.proceed)
+            }
+            return [workflow]
+        }
+        try await play(code(hasBug: false)) { simulation in
+            try await deploy(code(hasBug: true), simulation)
+            #expect(try await pauseReason(simulation).contains("step refund#0 has run as an added call"))
+        }
+    }
+
+    @Test("a loop that drops its cancellation is reported, unlike shielded cleanup", arguments: [false, true])
+    func droppedCancellation(isShielded: Bool) async throws {
+        let code = Semantics.workflow { context in
+            try? await context.sleep(for: .seconds(100))
+            guard isShielded else { return try await context.sleep(for: .seconds(100)) }
+            try await context.shielded { try await context.sleep(for: .seconds(100)) }
+        }
+        try await play([code]) { simulation in
+            try await simulation.control("run", .cancel)
+            await simulation.advance(by: .seconds(2))
+            #expect(try await warnings(simulation).contains("has caught its cancellation") != isShielded)
+        }
+    }
+
     @Test("an undo step does not take the record of a removed step")
     func removedStep() async throws {
         @Sendable func code(hasStep: Bool) -> [any RegisterableWorkflow] {
