@@ -238,3 +238,33 @@ func TestAPatchInOneBranchDoesNotSwapTheStepsOfTwo(t *testing.T) {
 	node := deploy(t, Config{ReplayAlways: true}, charging(false), charging(true))
 	returns(t, "ann bob")(charging(true).Attach(node, "run").Result(limited(t)))
 }
+
+func TestATimeoutAroundOneBranchDoesNotSwapItsRecordWithThatOfAnother(t *testing.T) {
+	trip := func(limited string, legs ...string) *Workflow[None, string] {
+		return simple(func(w *Context) (booked string, err error) {
+			var branches []*Future[string]
+			for _, leg := range legs {
+				leg := leg
+				book := func(w *Context) (string, error) { return Step(w, "book", constant(leg)) }
+				branches = append(branches, Go(w, func(w *Context) (string, error) {
+					switch leg {
+					case "idle":
+						return "", nil
+					case limited:
+						return Timeout(w, time.Hour, book)
+					}
+					return book(w)
+				}))
+			}
+			for _, branch := range branches {
+				leg, _ := branch.Get(w)
+				booked += leg
+			}
+			return booked, second(word.Receive(w, Within(time.Hour)))
+		})
+	}
+	isPaused(t, deploy(t, Config{}, trip("", "a", "b"), trip("a", "a", "b")), "in another order")
+	isPaused(t, deploy(t, Config{}, trip("b", "a", "b", "c"), trip("", "a", "b", "c")), "in another order")
+	next := trip("a", "idle", "a", "b", "c")
+	returns(t, "abc")(next.Attach(deploy(t, Config{}, trip("a", "a", "b", "c"), next), "run").Result(limited(t)))
+}

@@ -52,6 +52,11 @@ class Call(asyncio.Future[None]):
         self.withdraw()
         return True
 
+    @property
+    def may_wake_task(self) -> bool:
+        """A map only waits for its own tasks, and is the one scope that can be cancelled."""
+        return not self.done() and (self.enter is None or not self.is_cancellable or self.branch.has_heard)
+
     def withdraw(self) -> None:
         """Asks the engine to cancel the call."""
         if self.is_cancellable and not self.done():
@@ -132,6 +137,11 @@ class Timer(asyncio.TimerHandle):
     branch: Branch | None
     #: The future that `asyncio.sleep` waits for, if this is its timer.
     sleeper: asyncio.Future[Any] | None
+
+    @property
+    def may_wake_task(self) -> bool:
+        """A cancelled run must not wait for a timeout, unless that is part of its cleanup."""
+        return self.sleeper is not None or (self.branch is not None and self.branch.has_heard)
 
     def resolve(self, kind: int, flags: int, name: bytes, payload: bytes) -> None:
         """Takes the reply."""

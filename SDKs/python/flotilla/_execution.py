@@ -32,6 +32,8 @@ _EFFECTS = frozenset(
 )
 _HELD = options(held=True)
 _HANDLING = options(handling=True)
+# Histories from before this patch left a blocked task of a cancelled run to its timeout.
+_INTERRUPTION_PATCH = "flotilla.cancel-before-timeout"
 # The test kit does not compare these payloads. It shows the arguments of steps itself, and drawn defaults differ.
 _UNCOMPARED = (frames.STEP, frames.UNDO, frames.FIX_INPUT)
 
@@ -87,6 +89,7 @@ class Execution(WorkflowLoop):
         #: By failed call, `Branch.unseen` of the tasks whose outcomes its exception has hidden.
         self._siblings: dict[int, list[list[int]]] = {}
         self._last_errors: list[BaseException] = []
+        self._interruption: Call | None = None
         self._is_silent = False
         #: What the application was handling when this turn began, and what a signal has raised since.
         self._outer_error: BaseException | None = None
@@ -157,10 +160,27 @@ class Execution(WorkflowLoop):
 
     def _cancel_blocked_task(self) -> bool:
         """Gives the run's cancellation to a task that waits for a queue, a lock or an event, if nothing can wake it."""
-        if self._is_silent or any(isinstance(call, Timer) or not call.done() for call in self.calls.values()):
+        if self._is_silent or any(call.may_wake_task for call in self.calls.values()):
             return False
         # Youngest first, because older tasks usually wait for younger ones.
-        return any(branch.interrupt_wait() for branch in reversed(self.branches.values()))
+        for branch in reversed(self.branches.values()):
+            if (future := branch.plain_wait) is not None:
+                if not self._may_interrupt(branch):
+                    break
+                branch.has_heard = True
+                future.set_exception(RunCancelled("the workflow was cancelled; clean up and rethrow this error"))
+                return True
+        return False
+
+    def _may_interrupt(self, branch: Branch) -> bool:
+        """Asks for a patch if a timeout or a map is open. Its reply starts another turn."""
+        if all(isinstance(call, Call) and call.done() for call in self.calls.values()):
+            return True
+        if self._interruption is None:
+            number = self.last_number = self.last_number + 1
+            self._interruption = self.calls[number] = Call(self, number, branch)
+            self.post(frames.PATCHED, number, name=_INTERRUPTION_PATCH)
+        return self._interruption.payload == b"true"
 
     def awaits_cancellation(self) -> bool:
         return not self.is_over and any(isinstance(call, Call) and call.branch.owed for call in self.calls.values())
@@ -190,7 +210,7 @@ class Execution(WorkflowLoop):
         self._last_errors, self.cleaning, self._leftovers = [], [], None
         for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes):
             table.clear()
-        self._main = self._start = self.continuation = self._own_error = None
+        self._main = self._start = self.continuation = self._own_error = self._interruption = None
 
     # Calls
 
@@ -433,7 +453,7 @@ class Execution(WorkflowLoop):
     ) -> Branch:
         """Runs the code of a scope in a task of its own, and reports its end."""
         branch = self._scopes[number] = self.create_task(coroutine, context=context)
-        branch.cause = call.cause
+        branch.cause, branch.path = call.cause, call.branch.path
         branch.scope, branch.has_heard, branch.caller = Scope(number, call.branch.scope), has_heard, call.branch
         branch.add_done_callback(functools.partial(self._scope_ended, branch.scope))
         return branch

@@ -119,6 +119,8 @@ class Branch(asyncio.Task[Any]):
 
     number = 0
     scope: Scope
+    #: The numbers of its outermost ancestors, and its own if it has few.
+    path: tuple[int, ...] = ()
     #: The task has been told that the run is cancelled, so its calls are cleanup.
     has_heard = False
     #: The value of `cancelling()` at a cancellation that a call has delayed, or 0.
@@ -212,14 +214,11 @@ class Branch(asyncio.Task[Any]):
         """The run's cancellation, if it has ended a task whose exception this one has not seen."""
         return None if self.has_heard else self._missed
 
-    def interrupt_wait(self) -> bool:
-        """Raises the run's cancellation from a wait for a plain future. Returns false if there is no such wait."""
+    @property
+    def plain_wait(self) -> OrderedFuture | None:
+        """The plain future that the task waits for, unless the task has got the run's cancellation."""
         future = getattr(self, "_fut_waiter", None)
-        if self.has_heard or not isinstance(future, OrderedFuture) or future.done():
-            return False
-        self.has_heard = True
-        future.set_exception(RunCancelled("the workflow was cancelled; clean up and rethrow this error"))
-        return True
+        return future if not self.has_heard and isinstance(future, OrderedFuture) and not future.done() else None
 
     def uncancel(self) -> int:
         remaining = super().uncancel()
@@ -434,6 +433,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         if isinstance(parent, Branch):
             self.note_handling(parent)
             branch.scope, branch.has_heard = parent.scope, parent.has_heard
+            branch.path = (*parent.path, branch.number)[:8]
             branch.cleaner = parent if _is_run_cancelled(sys.exception()) else parent.cleaner
             branch.cause = self.cause_of_calls(parent)
             branch.cleans_for = parent.cleans_for or (parent if self.is_in_cleanup() else None)

@@ -13,7 +13,7 @@ from . import _frames as frames
 from ._codec import ANY, Codec
 from ._decoding import decoder, parse
 from ._encoding import Duration, checked_attributes, duration, encode, moment, options, seconds
-from ._execution import required, running
+from ._execution import Execution, required, running
 from ._saved_values import UNDECLARED, codec_of, doubt_about
 from ._sent_values import encode_in_run
 from ._typing import JSON, TypeForm, Value
@@ -58,17 +58,22 @@ async def now(name: str = "") -> datetime:
     return datetime.now(UTC)
 
 
+async def _draw(execution: Execution, kind: int, name: str) -> bytes:
+    """Names the task, so that the engine notices if two tasks swap their values."""
+    return await execution.call(kind, name, options(branch=list(execution.branch().path) or None)).reply()
+
+
 async def random(name: str = "") -> int:
     """Returns 64 random bits, and records them for replays. Seed a `random.Random` with them for other values."""
     if execution := running():
-        return int(await execution.call(frames.RANDOM, name).reply())
+        return int(await _draw(execution, frames.RANDOM, name))
     return secrets.randbits(64)
 
 
 async def uuid(name: str = "") -> UUID:
     """Returns a random UUID, and records it for replays."""
     if execution := running():
-        return UUID(parse(await execution.call(frames.UUID, name).reply()))
+        return UUID(parse(await _draw(execution, frames.UUID, name)))
     return uuid4()
 
 

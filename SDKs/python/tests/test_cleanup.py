@@ -521,8 +521,21 @@ async def in_queue():
     worker.cancel()
 
 
+async def in_timeout():
+    async with asyncio.timeout(86400):
+        await in_queue()
+
+
+async def in_wait_for():
+    await asyncio.wait_for(in_queue(), 86400)
+
+
+async def in_map():
+    await flotilla.map(lambda _: in_queue(), [1, 2])
+
+
 @pytest.mark.parametrize("has_saga", [False, True])
-@pytest.mark.parametrize("body", [in_wait, in_nested_wait, in_queue])
+@pytest.mark.parametrize("body", [in_wait, in_nested_wait, in_queue, in_timeout, in_wait_for, in_map])
 async def test_a_cancel_that_reaches_only_the_tasks_ends_the_run_as_cancelled(body, has_saga):
     @flotilla.workflow(strict=True)
     async def ordering() -> None:

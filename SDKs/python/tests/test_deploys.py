@@ -804,3 +804,29 @@ async def test_a_strict_retry_of_unchanged_branches_with_cleanup_does_not_pause(
             await run.result()
         await run.retry()
         await run.result(timeout=20)
+
+
+@pytest.mark.parametrize("wrapped", [0, 1])
+async def test_a_saga_around_one_task_does_not_swap_its_uuid_with_that_of_another(wrapped):
+    sagas, drawn = [], {}
+
+    async def leg(number):
+        async with flotilla.compensating() if number in sagas else contextlib.nullcontext():
+            value = await flotilla.uuid()
+        await echo(number)
+        return value
+
+    @flotilla.workflow
+    async def booking() -> bool:
+        values = await asyncio.gather(*(leg(number) for number in range(3)))
+        first = drawn.setdefault("values", values)
+        await proceed.receive()
+        return first == values
+
+    async with node_with(booking) as node:
+        await redeploy(run := await node.start(booking), lambda: sagas.append(wrapped))
+        assert "in another order" in await until_paused(run)
+        sagas.clear()
+        await run.resume()
+        await run.signal(proceed, None)
+        assert await run.result()
