@@ -54,7 +54,7 @@ extension Run {
             markers.filter { $0.marker.kind == .reserved }.map { ReplayMarker(.edited, $0.marker.call) })
         func warning(_ marker: ReplayMarker) -> String? {
             if marker.kind == .uncollected, cancellation == nil { return nil }
-            if marker.kind == .uncancelled, status == .cancelled { return nil }
+            if marker.kind == .uncancelled, status == .cancelled || cancellation == nil { return nil }
             guard corrected.contains(marker) else { return marker.warning }
             return
                 "calls of \(marker.call.kind) '\(marker.call.key.name)' were added, moved or changed among the recorded ones"
@@ -145,8 +145,8 @@ extension ReplayMarker {
             "step '\(call.key.name)' was recorded before a wait that this code passes first, so the call after that wait "
                 + "is skipped; that is right only if the step has moved"
         case .uncancelled:
-            "the function has caught its cancellation and waits for '\(call.key.name)' again; unless that is cleanup, "
-                + "terminate the run, and let the code rethrow that error"
+            "the function has caught its cancellation and has waited for '\(call.key.name)' again; unless that is cleanup, "
+                + "rethrow that error, because only a termination stops such a run"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
         case .retried, .redone, .restarted, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced,
             .inDoubt,

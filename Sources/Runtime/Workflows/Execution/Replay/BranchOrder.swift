@@ -39,14 +39,19 @@ struct BranchOrder {
         let isAscending = previous.branch.lexicographicallyPrecedes(branch)
         let marker = ReplayMarker(isAscending ? .ascending : .descending, RecordKey(.step, key))
         let opposite = ReplayMarker(isAscending ? .descending : .ascending, marker.call)
-        if run.steps[opposite.key]?.recordedAt ?? .min > run.replayBaseline { return .swapped }
+        if run.isChecked(run.steps[opposite.key]?.recordedAt) { return .swapped }
         // Recorded outcomes between two calls fix their order.
         guard position == previous.position, marker.kind != previous.direction else { return nil }
         let recordedAt = run.steps[marker.key]?.recordedAt
-        (call.direction, call.isRecorded) = (marker.kind, recordedAt ?? .min > run.replayBaseline)
+        (call.direction, call.isRecorded) = (marker.kind, run.isChecked(recordedAt))
         changes += 1
         guard recordedAt == nil else { return nil }
-        return previous.isRecorded && hasRecord ? .swapped : .record(marker)
+        // A running step may have no record, but the step before it has ended only after both calls.
+        let previousEnd = key.occurrence > 0 ? run.steps[StepKey(key.name.text, key.occurrence - 1)]?.recordedAt : nil
+        if previous.isRecorded, hasRecord || marker.call.isEffect && run.isChecked(previousEnd) { return .swapped }
+        // The order in a history without markers is unknown.
+        let isOld = hasRecord || previousEnd != nil || run.isArchived(key)
+        return isOld && !previous.isRecorded ? nil : .record(marker)
     }
 }
 

@@ -85,7 +85,7 @@ extension RunExecution {
             return time < position.ofOrderlyWaits && position.added.isEmpty && !state.matcher.hasJumps
                 && !state.markers.contains(overtaken)
         }
-        guard isPostponed, !step.key.hasKey, time > recorded.replayBaseline, recorded.steps[overtaken.key] == nil,
+        guard isPostponed, !step.key.hasKey, recorded.isChecked(time), recorded.steps[overtaken.key] == nil,
             followsRelease4
         else { return }
         try report(ReplayMarker(.postponed, step), accepting: "gives the call that record, so that it does not run")

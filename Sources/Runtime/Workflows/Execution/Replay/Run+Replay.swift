@@ -4,6 +4,9 @@ import FlotillaValues
 // How much of a run's record a replay has to pass before it reaches code that has never run.
 
 extension Run {
+    /// Whether a record of this time exists, and neither an acceptance, a fork nor a retry exempts it.
+    func isChecked(_ time: Int64?) -> Bool { time.map { $0 > replayBaseline || $0 < checkedUntil } ?? false }
+
     /// The number of outcomes and timers that the workflow function asks for again.
     var replayedRecordCount: UInt64 {
         var count = stepCount + UInt64(timers.count) + (messages?.metCount ?? 0)

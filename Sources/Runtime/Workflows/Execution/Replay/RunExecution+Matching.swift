@@ -87,7 +87,7 @@ extension RunExecution {
     /// - Parameter isClosure: the call has no fingerprint.
     private func checkRecord(of step: StepKey, _ undo: UndoPosition?, isClosure: Bool) throws {
         let (record, known) = (RecordKey(.step, step), recorded.fingerprint(of: step))
-        if undo != nil, known == 0, followsRelease4,
+        if undo != nil, known == 0, followsRelease4, state.withLock({ $0.unclaimed.noteDifference(at: record) }),
             state.withLock({ state in state.unclaimed.time(of: record).map { state.hasPassedInOrder($0) } == true })
         {
             throw pause(
