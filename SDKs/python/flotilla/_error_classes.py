@@ -4,10 +4,12 @@ import contextlib
 import dataclasses
 import enum
 import inspect
+import json
 import re
 import types
 import typing
 from collections.abc import Callable, Iterator
+from decimal import Decimal
 from typing import Any, TypeVar, overload
 
 from . import _django_errors, _error_defaults, _namesakes
@@ -26,6 +28,8 @@ _CUT_MESSAGE_MAX = 4_000
 # This fits beside the largest value.
 _SHORT_MESSAGE_MAX = 500
 _CAUSES_MAX = 20
+# The engine parses 128 levels, of which the failure and its value take two.
+_DEPTH_MAX = 126
 # Members of a recorded value. No attribute can have these names.
 _BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED, _ADDED = "$base", "$place", "$wrapped", "$dropped", "$typed", "$added"
 _ANCESTORS, _MARK, _AMBIGUOUS, _TEXT, _BYTES = "$ancestors", "$mark", "$ambiguous", "$text", "$bytes"
@@ -357,11 +361,23 @@ def snapshot(problem: BaseException | None) -> dict[str, bytes]:
     return written
 
 
+def _is_parsable(plain: object, depth: int = 0) -> bool:
+    """Whether the engine accepts this JSON, whose objects are tuples of pairs. It would otherwise drop the class."""
+    if depth > _DEPTH_MAX:
+        return False
+    if isinstance(plain, tuple):
+        return len(dict(plain)) == len(plain) and all(_is_parsable(item, depth + 1) for _, item in plain)
+    if isinstance(plain, list):
+        return all(_is_parsable(item, depth + 1) for item in plain)
+    return not isinstance(plain, int) or -(2**63) <= plain < 2**64 or Decimal(repr(float(plain))) == plain
+
+
 def _size(item: object) -> int:
-    try:
-        return len(encode(item))
-    except Unencodable:
-        return _VALUE_BYTES_MAX + 1
+    with contextlib.suppress(Unencodable, OverflowError, RecursionError):
+        payload = encode(item)
+        if len(payload) > _VALUE_BYTES_MAX or _is_parsable(json.loads(payload, object_pairs_hook=tuple)):
+            return len(payload)
+    return _VALUE_BYTES_MAX + 1
 
 
 def _member_size(name: str, item: object) -> int:

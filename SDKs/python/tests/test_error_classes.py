@@ -758,3 +758,49 @@ async def test_a_private_attribute_is_not_kept_if_the_recorded_message_does_not_
             return message
 
     assert [hasattr(error, "_code") for error in await caught(WrongCode)] == [False, False]
+
+
+@flotilla.error
+class Unusual(Exception):
+    def __init__(self, detail, code):
+        self.detail, self.code = detail, code
+
+
+@flotilla.error
+@dataclass
+class UnusualRecord(Exception):
+    detail: object
+    code: int
+
+
+def nested(depth):
+    return [nested(depth - 1)] if depth else 0
+
+
+UNUSUAL = {
+    "a power of two": 2**70,
+    "a large integer": [2**70 + 1],
+    "a huge integer": 10**400,
+    "a surrogate": ["\ud800"],
+    "colliding keys": {1: "a", "1": "b"},
+    "equivalent keys": {"\u00e9": 1, "e\u0301": 2},
+    "a huge decimal": Decimal("1e999"),
+    **{f"{depth} levels": nested(depth) for depth in (125, 126, 127, 200)},
+}
+
+
+@pytest.mark.parametrize("kind", [Unusual, UnusualRecord])
+@pytest.mark.parametrize("name", UNUSUAL)
+async def test_an_attribute_that_the_engine_cannot_parse_does_not_cost_the_class(kind, name):
+    @flotilla.step
+    def fail() -> None:
+        raise kind(UNUSUAL[name], 7)
+
+    @flotilla.workflow
+    async def catching() -> int:
+        try:
+            await fail()
+        except kind as error:
+            return error.code
+
+    assert await result_of(catching) == 7
