@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import decimal
 import functools
 import os
 import threading
@@ -12,6 +13,7 @@ from . import _attempts, _failures, _foreign, _greenlets, _guard, _reloaders, _s
 from . import _frames as frames
 from ._connection import Connection
 from ._decoding import parse
+from ._encoding import warn
 from ._execution import Execution
 from ._exit_hold import ExitHold
 from ._loop import log
@@ -30,6 +32,18 @@ _TRACEBACKS_MAX = 100
 # An async step that has timed out is logged if its cleanup takes longer.
 _CLEANUP_SECONDS = 5.0
 _GONE = _failures.describe(Unavailable("the run has stopped on this node"))
+
+
+def _warn_of_decimal_settings() -> None:
+    """The opener's settings are not inherited, because a request's `localcontext` looks like the program's own."""
+    # `getcontext` would otherwise give the caller a context, which misses later changes of the default.
+    own = contextvars.copy_context().run(decimal.getcontext)
+    for name in "prec", "rounding":
+        if (theirs := getattr(own, name)) != (default := getattr(decimal.DefaultContext, name)):
+            warn(
+                f"workflows and steps compute decimals with {name}={default}, but the code that opens their node or "
+                f"worker has {theirs}; set decimal.DefaultContext.{name} when the program starts"
+            )
 
 
 class Host(Connection):
@@ -57,6 +71,8 @@ class Host(Connection):
         self._objects = {(each.name, each.version): each for each in definitions if isinstance(each, Object)}
         self._services = {(each.name, each.version): each for each in definitions if isinstance(each, Service)}
         _greenlets.separate_loops()
+        if self._workflows or self._services:
+            _warn_of_decimal_settings()
         if self._workflows:
             _reloaders.admit(self)
             _guard.install()

@@ -419,3 +419,15 @@ async def test_a_default_that_replaces_the_input_none_is_logged(caplog):
 
     assert await result_of(expiring) == 30
     assert "takes its default for the input None" in caplog.text
+
+
+@pytest.mark.parametrize("settings", [{}, {"prec": 7}, {"rounding": decimal.ROUND_HALF_UP}])
+def test_decimal_settings_that_steps_do_not_get_are_logged_once(caplog, settings):
+    @flotilla.workflow
+    async def pricing() -> None:
+        pass
+
+    for _ in range(2):
+        with decimal.localcontext(**settings), flotilla.BlockingNode([pricing], memory=True):
+            pass
+    assert caplog.text.count("decimal.DefaultContext") == len(settings)
