@@ -78,7 +78,7 @@ class Attempt(Work):
             function = _django.with_locals(function)
         if self.invocation.context:
             function = _flask.managed(function, is_async, context)
-        function = _sqlalchemy.managed(function, is_async)
+        function = _sqlalchemy.managed(function, is_async, self.invocation.name)
         self.start(_django.managed(function, is_async), is_async, context, self.execution.number)
 
     def decline(self, has_started: bool = False) -> bool:

@@ -14,7 +14,7 @@ from typing import Any
 from ._encoding import warn
 from .errors import WrongState
 
-_WRITE = re.compile(
+WRITE = re.compile(
     r"\b(insert|(?<!for )(?<!key )update|delete|merge|replace into|truncate|create|alter|drop|call)\s", re.I
 )
 #: The transactions in which the current step has written.
@@ -117,5 +117,5 @@ def _listen(engine: Any) -> None:
 
 
 def _note(connection: Any, cursor: object, statement: str, *_: object) -> None:
-    if (writes := _writes.get()) is not None and _WRITE.search(statement) and connection.in_transaction():
+    if (writes := _writes.get()) is not None and WRITE.search(statement) and connection.in_transaction():
         writes.add(connection.get_transaction())

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import functools
+import inspect
 import sys
 import threading
 import weakref
@@ -10,18 +11,20 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
+from . import _shared_sessions
+
 #: The transactions that the steps on the current step's thread have begun. Even a read leaves one open.
 _begun: ContextVar[weakref.WeakSet[Any] | None] = ContextVar("flotilla.transactions", default=None)
 _thread = threading.local()
 
 
-def managed(function: Callable[[], Any], is_async: bool) -> Callable[[], Any]:
-    """Returns a `def` step's function with that handling, if the program uses SQLAlchemy's ORM."""
+def managed(function: Callable[[], Any], is_async: bool, name: str) -> Callable[[], Any]:
+    """Returns a step's function with that handling, if the program uses SQLAlchemy's ORM."""
     # Another thread may still be importing it.
-    if is_async or not hasattr(sys.modules.get("sqlalchemy.orm.events"), "SessionEvents"):
+    if not hasattr(sys.modules.get("sqlalchemy.orm.events"), "SessionEvents"):
         return function
     _listen(sys.modules["sqlalchemy.orm.session"].Session)
-    return functools.partial(_call, function)
+    return functools.partial(_shared_sessions.call if is_async else _call, function, name)
 
 
 @functools.cache
@@ -35,11 +38,11 @@ def _note(session: object, transaction: object) -> None:
         begun.add(transaction)
 
 
-def _call(function: Callable[[], Any]) -> Any:
+def _call(function: Callable[[], Any], name: str) -> Any:
     begun: weakref.WeakSet[Any] = vars(_thread).setdefault("begun", weakref.WeakSet())
     _begun.set(begun)
     try:
-        return function()
+        result = function()
     except BaseException:
         for transaction in list(begun):
             # The step's own error matters, and a lost connection has no transaction left.
@@ -47,3 +50,5 @@ def _call(function: Callable[[], Any]) -> Any:
                 if transaction.session.get_transaction() is transaction:
                     transaction.session.rollback()
         raise
+    # A lambda or a decorator may have hidden an async function.
+    return _shared_sessions.call(lambda: result, name) if inspect.isawaitable(result) else result

@@ -1,0 +1,118 @@
+"""Async steps that fail with writes in a `scoped_session`, which all code on a thread shares."""
+
+import asyncio
+import contextlib
+
+import pytest
+import sqlalchemy
+from sqlalchemy import orm
+
+import flotilla
+from support import result_of
+
+pytestmark = pytest.mark.flotilla
+
+LOGGED = "step declined has failed with uncommitted writes"
+
+
+class Note(orm.declarative_base()):
+    __tablename__ = "notes"
+    text = sqlalchemy.Column(sqlalchemy.Text, primary_key=True)
+
+
+WRITES = {
+    "add": lambda session, row: session.add(Note(text="new")),
+    "execute": lambda session, row: session.connection().exec_driver_sql("insert into notes values ('new')"),
+    "assign": lambda session, row: setattr(row, "text", "new"),
+    "delete": lambda session, row: session.delete(row),
+}
+
+
+@pytest.fixture
+def session(tmp_path):
+    engine = sqlalchemy.create_engine(f"sqlite:///{tmp_path}/shop", poolclass=sqlalchemy.NullPool)
+    Note.metadata.create_all(engine)
+    session = orm.scoped_session(orm.sessionmaker(engine))
+    session.add(Note(text="old"))
+    session.commit()
+    yield session
+    session.remove()
+
+
+def committed(session):
+    session.commit()
+    return {note.text for note in session.query(Note)}
+
+
+async def fail_after(body, is_hidden=False):
+    async def decline() -> None:
+        await body()
+        raise flotilla.Rejected("no funds")
+
+    declined = flotilla.step(name="declined")((lambda: decline()) if is_hidden else decline)
+
+    @flotilla.workflow
+    async def order() -> None:
+        with contextlib.suppress(flotilla.Rejected):
+            await declined()
+
+    await result_of(order)
+
+
+@pytest.mark.parametrize("is_hidden", [False, True])
+@pytest.mark.parametrize(("write", "waits"), [*((each, False) for each in WRITES), ("add", True), ("execute", True)])
+async def test_a_transaction_that_only_the_step_has_used_is_rolled_back(session, caplog, write, waits, is_hidden):
+    async def body():
+        WRITES[write](session, session.query(Note).one())
+        if waits:
+            await asyncio.sleep(0)
+
+    await fail_after(body, is_hidden)
+    assert committed(session) == {"old"}
+    assert LOGGED not in caplog.text
+
+
+@pytest.mark.parametrize("flushes", [False, True])
+@pytest.mark.parametrize("write", WRITES)
+async def test_the_writes_of_concurrent_code_are_kept_and_the_step_is_logged(session, caplog, write, flushes):
+    row, has_written = asyncio.Future(), asyncio.Event()
+
+    async def body():
+        row.set_result(session.query(Note).one())
+        session.add(Note(text="declined"))
+        await has_written.wait()
+        if flushes:
+            session.flush()
+
+    async def other():
+        WRITES[write](session, await row)
+        has_written.set()
+
+    await asyncio.gather(fail_after(body), other())
+    assert committed(session) - {"declined"} == {"assign": {"new"}, "delete": set()}.get(write, {"old", "new"})
+    assert LOGGED in caplog.text
+
+
+async def test_a_transaction_that_the_program_has_begun_is_kept(session, caplog):
+    async def body():
+        session.add(Note(text="declined"))
+
+    session.add(Note(text="new"))
+    await fail_after(body)
+    assert "new" in committed(session)
+    assert LOGGED in caplog.text
+
+
+@pytest.mark.parametrize("write", [*WRITES, None])
+async def test_writes_that_are_left_on_another_thread_are_logged(session, caplog, write):
+    used = []
+
+    def work():
+        used.append(session())
+        row = session.query(Note).one()
+        if write:
+            WRITES[write](session, row)
+
+    await fail_after(lambda: asyncio.to_thread(work))
+    used[0].close()
+    assert (LOGGED in caplog.text) == bool(write)
