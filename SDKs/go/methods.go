@@ -1,6 +1,9 @@
 package flotilla
 
-import "reflect"
+import (
+	"reflect"
+	"time"
+)
 
 // alteredDepthMax ends the cycles that a type's own methods may keep out of its JSON.
 const alteredDepthMax = 6
@@ -36,6 +39,23 @@ func findAltered(a, b reflect.Value, depth int) (path string, found bool) {
 		return "", a.Bool() != b.Bool()
 	}
 	return "", a.CanInterface() && a.Interface() != b.Interface()
+}
+
+// isKeyAltered compares a key with a copy that has the same text. Unexported fields count, because lookups use them.
+func isKeyAltered(a, b reflect.Value) bool {
+	switch {
+	case a.Type().ConvertibleTo(typeOf[time.Time]()):
+		return false
+	case a.Kind() == reflect.Struct:
+		a, b = addressable(a), addressable(b)
+		for i := 0; i < a.NumField(); i++ {
+			if isKeyAltered(exposed(a.Field(i)), exposed(b.Field(i))) {
+				return true
+			}
+		}
+		return false
+	}
+	return !reflect.DeepEqual(a.Interface(), b.Interface())
 }
 
 // noteAltered only collects a warning, since the methods may change a value on purpose.

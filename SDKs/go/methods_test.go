@@ -51,3 +51,17 @@ func TestMethodsThatKeepTheirValueAreNotLogged(t *testing.T) {
 		At      stamp
 	}{presence{Set: true}, *big.NewInt(-5), netip.IPv6Unspecified(), stamp{time.Now()}}), "come back"), false)
 }
+
+type joinedKey struct{ tenant, name string }
+
+func (k joinedKey) MarshalText() ([]byte, error) { return []byte(k.tenant + ":" + k.name), nil }
+func (k *joinedKey) UnmarshalText(text []byte) error {
+	k.tenant, k.name, _ = strings.Cut(string(text), ":")
+	return nil
+}
+
+func TestAKeyThatChangesBehindTheSameTextIsLoggedOnce(t *testing.T) {
+	equal(t, strings.Count(logOfResult(t, map[joinedKey]int{{"a:b", "c"}: 1}), "its keys change"), 1)
+	equal(t, strings.Count(logOfResult(t, map[joinedKey]int{{"a", "b"}: 1}), "its keys change"), 0)
+	equal(t, strings.Count(logOfResult(t, map[time.Time]int{time.Now(): 1}), "its keys change"), 0)
+}

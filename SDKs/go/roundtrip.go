@@ -362,7 +362,8 @@ func lostUnless(isEqual bool) difference {
 }
 
 func (c comparison) entries(a, b reflect.Value) (worst difference) {
-	var byText map[string]reflect.Value
+	type pair struct{ key, value reflect.Value }
+	var byText map[string]pair
 	for entry := a.MapRange(); entry.Next() && worst.severity < changed; {
 		other := b.MapIndex(entry.Key())
 		if !other.IsValid() {
@@ -371,15 +372,16 @@ func (c comparison) entries(a, b reflect.Value) (worst difference) {
 				return difference{changed, "", "a key is not valid UTF-8, or its methods change it"}
 			}
 			if byText == nil {
-				byText = map[string]reflect.Value{}
+				byText = map[string]pair{}
 				for copied := b.MapRange(); copied.Next(); {
-					byText[keyText(copied.Key())] = copied.Value()
+					byText[keyText(copied.Key())] = pair{copied.Key(), copied.Value()}
 				}
 			}
-			if other = byText[keyText(entry.Key())]; !other.IsValid() {
-				if worst.severity < replaced {
-					worst = difference{replaced, "", "its keys change; check the methods that encode and decode them"}
-				}
+			copied, found := byText[keyText(entry.Key())]
+			if worst.severity < replaced && (!found || isKeyAltered(entry.Key(), copied.key)) {
+				worst = difference{replaced, "", "its keys change; check the methods that encode and decode them"}
+			}
+			if other = copied.value; !found {
 				continue
 			}
 		}
