@@ -29,7 +29,12 @@ func startWaiting(t *testing.T, node *Node, workflow *Workflow[None, string], id
 	must(t, second(workflow.Start(limited(t), node, id, none)))
 	eventually(t, "the run waits", func() bool {
 		run, _ := node.Describe(limited(t), id)
-		return len(run.Waits) > 0 && run.Waits[0].Name == "word"
+		for _, wait := range run.Waits {
+			if wait.Name == "word" {
+				return true
+			}
+		}
+		return false
 	})
 }
 

@@ -345,7 +345,10 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 			return
 		}
 		if d := (comparison{}).values(a, b); d.severity != unchanged {
-			if isEmpty(b) && (lacksNested || len(value)+len(path)+len(data) > sizeMax) {
+			if !isStorable(data, depthWithin(sizeMax)-1) {
+				d.text = "it cannot be stored, because its JSON has too large a number, invalid text, a duplicate key " +
+					"or too many levels; use a string or []byte"
+			} else if isEmpty(b) && (lacksNested || len(value)+len(path)+len(data) > sizeMax) {
 				d.text = tooLarge
 			} else if path == "" && a.Kind() == reflect.String && len(data) > sizeMax {
 				d.text = fmt.Sprintf("the error does not fit into %d bytes, so it is cut; shorten it", sizeMax)
@@ -396,7 +399,7 @@ func faithful(v reflect.Value) any {
 func (r registeredError) record(err error, inner []recordedError, sizeMax int) json.RawMessage {
 	fits := func(value []byte) bool {
 		restored, problem := r.restore(value, nil)
-		return len(value) <= sizeMax && restored != nil && problem == nil
+		return len(value) <= sizeMax && restored != nil && problem == nil && isStorable(value, depthWithin(sizeMax))
 	}
 	extra, members := annex{Causes: inner}, map[string]json.RawMessage{}
 	if r.sharesName {
@@ -551,7 +554,11 @@ func timeoutsOf(fields []errorField) map[string]bool {
 
 // alone returns a value whose JSON has only this field.
 func (f errorField) alone() any {
-	if !strings.Contains(f.Tag.Get("json")+",", ",string,") {
+	options := f.Tag.Get("json") + ","
+	if strings.Contains(options, ",omitempty,") && f.value.Kind() == reflect.Slice && f.value.IsNil() {
+		return object{} // A json.RawMessage would keep a null.
+	}
+	if !strings.Contains(options, ",string,") {
 		return object{memberName(f.StructField): faithful(f.value)}
 	}
 	// encoding/json decides which types the option applies to.
