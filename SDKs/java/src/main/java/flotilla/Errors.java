@@ -131,6 +131,8 @@ final class Errors {
             value = value.with("$class", error.getClass().getName()).with("$fields",
                     within(roomBeside(value), Fields.encodable(error, Fields.of(error.getClass(), type.type), values)));
         }
+        Map<String, Object> hints = Fields.hints(error, type, values);
+        if (!hints.isEmpty()) value = value.with("$base", type.name()).with("$hints", Json.of(hints));
         value = within(VALUE_MAX, value);
         if (!type.hasData) value = withBaseFields(value, type, error);
         if (!type.hasData || error.getClass() != type.type) value = withMessage(value, type, error);

@@ -1,5 +1,7 @@
 package flotilla;
 
+import java.util.LinkedHashMap;
+import java.util.Map;
 import java.util.Objects;
 import java.util.function.BiFunction;
 import java.util.function.Function;
@@ -48,13 +50,22 @@ public final class ExceptionType<E extends RuntimeException> implements Definiti
 
     private static Json decodable(Object data, TypeRef<?> type, Values values) {
         try {
-            Json json = values.json(data, type);
+            Json json = storable(values.json(Fields.wellFormed(data), type), "the exception data " + type, values);
             values.warnIfChanged(data, values.result(json, type), "the exception data " + type);
             return json;
         } catch (FlotillaException e) {
             if (data == null) throw e;
             return Fields.encodable(data, Fields.of(data.getClass(), Object.class), values);
         }
+    }
+
+    private static Json storable(Json json, String subject, Values values) {
+        if (Storable.is(json)) return json;
+        values.warnOnce(subject + " is not fully recorded, because " + Storable.REASON);
+        if (json.bytes()[0] != '{') return json.bytes()[0] == '[' ? Json.parse("[]") : Json.NULL;
+        Map<String, Json> members = new LinkedHashMap<>(json.members());
+        members.entrySet().removeIf(member -> !Storable.isText(member.getKey()) || !Storable.is(member.getValue()));
+        return Json.of(members);
     }
 
     /** Returns a copy that is recorded under another name than the class's simple name. */

@@ -35,7 +35,7 @@ final class Fields {
     }
 
     /** A substring may end in half a surrogate pair, which the engine cannot parse. */
-    private static Object wellFormed(Object value) {
+    static Object wellFormed(Object value) {
         return value instanceof String text ? new String(text.getBytes(UTF_8), UTF_8) : value;
     }
 
@@ -48,14 +48,48 @@ final class Fields {
                 if (Modifier.isTransient(field.getModifiers()) || !field.trySetAccessible()) continue;
                 TypeRef<?> type = TypeRef.ofType(field.getGenericType());
                 Json json = values.json(wellFormed(field.get(object)), type);
+                if (!Storable.is(json)) {
+                    values.warnOnce(subject + " is not recorded, because " + Storable.REASON);
+                    continue;
+                }
                 values.warnIfChanged(field.get(object), values.result(json, type), subject);
                 members.put(key(field), json);
             } catch (IllegalAccessException | FlotillaException e) {
+                // A hint records this constant.
+                if (object instanceof Throwable && valueOf(field, object) instanceof Enum) continue;
                 values.warnOnce(subject + " is not recorded, because its type cannot encode or decode it;"
                         + " add a converter, or mark it as transient");
             }
         }
         return Json.of(members);
+    }
+
+    /**
+     * Returns what the JSON of an exception's fields cannot say: the class and the name of an enum constant behind an
+     * interface, or true for a subclass's value that is written as null, such as an empty Optional.
+     */
+    static Map<String, Object> hints(Throwable error, ExceptionType<?> type, Values values) {
+        List<Field> fields = of(error.getClass(), type.hasData ? type.type : RuntimeException.class);
+        Map<String, Json> recorded = encodable(error, fields, values).members();
+        Map<String, Object> hints = new LinkedHashMap<>();
+        for (Field field : fields) {
+            Object value = valueOf(field, error);
+            Json json = recorded.get(key(field));
+            if (json == null && value instanceof Enum<?> constant) {
+                hints.put(key(field), Json.object("enum", constant.getDeclaringClass().getName(), "name", constant.name()));
+            } else if (json != null && json.isNull() && value != null && !field.getDeclaringClass().isAssignableFrom(type.type)) {
+                hints.put(key(field), true);
+            }
+        }
+        return hints;
+    }
+
+    private static Object valueOf(Field field, Object object) {
+        try {
+            return !Modifier.isTransient(field.getModifiers()) && field.trySetAccessible() ? field.get(object) : null;
+        } catch (IllegalAccessException e) {
+            return null;
+        }
     }
 
     /** Returns an object's final scalar fields as text, also within records. Others may differ between replays. */

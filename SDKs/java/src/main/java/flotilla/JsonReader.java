@@ -12,6 +12,8 @@ import java.util.Map;
 final class JsonReader {
     static final int DEPTH_MAX = 600;
 
+    /** Whether {@link #members} has read a key twice. */
+    boolean hasMetDuplicate;
     private final byte[] bytes;
     private int position;
 
@@ -31,7 +33,7 @@ final class JsonReader {
         for (boolean more = open('}'); more; more = next('}')) {
             String name = string();
             expect(take(':'));
-            members.put(name, value());
+            hasMetDuplicate |= members.put(name, value()) != null;
         }
         return members;
     }

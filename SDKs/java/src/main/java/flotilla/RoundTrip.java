@@ -93,7 +93,7 @@ final class RoundTrip {
 
     private static final String NAME_THE_CLASS = "declare its own class, or put @JsonTypeInfo on the declared one";
     private static final Difference LOST = new Difference(Severity.CHANGED, "", "its JSON lacks it or changes it; give"
-            + " it a getter and a plain serializer, or mark it as transient or with @JsonIgnore");
+            + " it a getter, a setter and a plain serializer, or mark it as transient or with @JsonIgnore");
     private static final Difference DEFAULTED = new Difference(Severity.CHANGED, "",
             "null becomes a default; write nulls with @JsonInclude(ALWAYS), or remove the default");
     private static final Difference EMPTIED = new Difference(Severity.IGNORED, "",
@@ -519,7 +519,7 @@ final class RoundTrip {
         }
         if (ignored != null) {
             worst = worst.orWorse(new Difference(Severity.IGNORED, "",
-                    "JSON lacks " + ignored + "; add a getter, or mark a cache as transient"), "");
+                    "JSON does not restore " + ignored + "; give it a getter and a setter, or mark a cache as transient"), "");
         }
         // Getters decide these cases, since they may compute a value or supply a default.
         for (Getter getter : bean.getters) {

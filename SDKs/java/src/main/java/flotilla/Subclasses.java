@@ -4,6 +4,7 @@ import java.lang.invoke.MethodHandles;
 import java.lang.invoke.MethodType;
 import java.lang.reflect.Constructor;
 import java.lang.reflect.Field;
+import java.util.Arrays;
 import java.util.Map;
 
 /** Restores what the function of a registered exception cannot: a subclass, fields and the message. No constructor runs. */
@@ -19,7 +20,8 @@ final class Subclasses {
         Json message = value.get("$message");
         Map<String, Json> corrected = value.get("$baseFields").members();
         Json fields = type.getName().equals(value.get("$class").asText()) ? value.get("$fields") : Json.NULL;
-        if (type == base.getClass() && message.isNull() && corrected.isEmpty() && fields.isNull()) return base;
+        Json hints = value.get("$hints");
+        if (type == base.getClass() && message.isNull() && corrected.isEmpty() && fields.isNull() && hints.isNull()) return base;
         try {
             RuntimeException error = blank(type, message.isNull() ? storedMessage(base) : message.get("text").asText());
             for (Field field : Fields.of(type == base.getClass() ? type : registered, RuntimeException.class)) {
@@ -30,12 +32,31 @@ final class Subclasses {
             for (Field field : Fields.of(type, registered)) {
                 if (!field.trySetAccessible()) return inPlaceOf(type, base, values);
                 Json json = fields.get(Fields.key(field));
-                if (!json.isNull()) field.set(error, values.result(json, TypeRef.ofType(field.getGenericType())));
+                if (json.isNull() && !hints.get(Fields.key(field)).isTrue()) continue;
+                field.set(error, values.result(json, TypeRef.ofType(field.getGenericType())));
             }
+            setConstants(error, hints, values);
             if (base.getCause() != null && error.getCause() == null) error.initCause(base.getCause());
             return error;
         } catch (ReflectiveOperationException e) {
             return base;
+        }
+    }
+
+    private static void setConstants(RuntimeException error, Json hints, Values values) throws IllegalAccessException {
+        for (Field field : Fields.of(error.getClass(), RuntimeException.class)) {
+            Json hint = hints.get(Fields.key(field));
+            String name = hint.get("enum").asText();
+            if (name == null || !field.trySetAccessible()) continue;
+            Class<?> type = named(name, field.getType(), Object.class);
+            if (!type.isEnum()) {
+                values.warnOnce(error.getClass().getName() + " comes back without its field " + field.getName()
+                        + ", since this process has no enum " + name + " that fits it");
+                continue;
+            }
+            String constant = hint.get("name").asText();
+            field.set(error, Arrays.stream(type.getEnumConstants()).filter(one -> ((Enum<?>) one).name().equals(constant))
+                    .findAny().orElseThrow(() -> new IllegalArgumentException(name + " has no constant " + constant)));
         }
     }
 
