@@ -104,6 +104,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case ascending, descending
         /// The function has repeated a wait of this name after it had got the run's cancellation.
         case uncancelled
+        /// The run's cancellation has skipped this step, and the function has not ended with that error.
+        case preempted
+        /// The run was paused because code asked for this patch in the place of one that the run had taken.
+        case shadowed
     }
 
     package static let queuedChildren = ReplayMarker(.queued, RecordKey(.step, StepKey("children", 0)))

@@ -53,7 +53,7 @@ extension Run {
         let corrected = Set(
             markers.filter { $0.marker.kind == .reserved }.map { ReplayMarker(.edited, $0.marker.call) })
         func warning(_ marker: ReplayMarker) -> String? {
-            if marker.kind == .uncollected, cancellation == nil { return nil }
+            if marker.kind == .uncollected || marker.kind == .preempted, cancellation == nil { return nil }
             if marker.kind == .uncancelled, status == .cancelled || cancellation == nil { return nil }
             guard corrected.contains(marker) else { return marker.warning }
             return
@@ -147,6 +147,9 @@ extension ReplayMarker {
         case .uncancelled:
             "the function has caught its cancellation and has waited for '\(call.key.name)' again; unless that is cleanup, "
                 + "rethrow that error, because only a termination stops such a run"
+        case .preempted:
+            "the cancellation has skipped step \(call.key), and the function has dropped that error; shield a step that "
+                + "must run"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
         case .retried, .redone, .restarted, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced,
             .inDoubt,
@@ -154,7 +157,7 @@ extension ReplayMarker {
             .inexact,
             .stale, .sentEarlier,
             .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared,
-            .queued, .ascending, .descending:
+            .queued, .ascending, .descending, .shadowed:
             nil
         }
     }

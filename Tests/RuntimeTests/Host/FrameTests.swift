@@ -7,6 +7,14 @@ import Testing
 @testable import FlotillaHost
 
 @Suite struct FrameTests {
+    @Test("an error keeps its type and message if a field does not parse")
+    func unparsableField() {
+        let payload = #"{"type":"Declined","message":"no funds","value":{"a":1,"a":2}}"#
+        let failure = WorkflowFailure(ErrorJSON.error(Array(payload.utf8)))
+        #expect(failure.type == "Declined")
+        #expect(failure.message.hasPrefix("no funds (its fields cannot be recorded"))
+    }
+
     private static let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
         .appendingPathComponent("../../..").standardized
 

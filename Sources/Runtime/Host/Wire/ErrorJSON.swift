@@ -76,7 +76,7 @@ enum ErrorJSON {
 
     /// Decodes the error that the host threw. A malformed description is still an error, so this never fails.
     static func error(_ payload: [UInt8]) -> any Error {
-        let members = (try? JSONText(verbatim: payload))?.members ?? [:]
+        let members = members(ofError: payload)
         func text(_ name: String) -> String? { (try? members[name]?.value)?.text }
         let message = text("message") ?? String(decoding: payload.prefix(1_000), as: UTF8.self)
         if text("code") == branchCancelled { return CancellationError() }
@@ -84,5 +84,19 @@ enum ErrorJSON {
             return WorkflowError(foreign: text("type") ?? "Error", message, value: members["value"]?.bytes)
         }
         return WorkflowError(code, message.cut(WorkflowLimits.failureMessageBytesMax))
+    }
+
+    /// A user's field may be beyond the parser's limits. The SDKs write it last, so the type and the message are kept.
+    private static func members(ofError payload: [UInt8]) -> [String: JSONText] {
+        do {
+            return try JSONText(verbatim: payload).members
+        } catch {
+            let end = payload.indices.first { payload[$0...].starts(with: #","value":"#.utf8) } ?? 0
+            var members = (try? JSONText(verbatim: payload[..<end] + [UInt8(ascii: "}")]))?.members ?? [:]
+            if let message = (try? members["message"]?.value)?.text {
+                members["message"] = .string("\(message) (its fields cannot be recorded: \(error))")
+            }
+            return members
+        }
     }
 }

@@ -67,7 +67,10 @@ extension RunExecution {
         switch reply {
         // Another deploy may have passed over the recorded announcement, and received more.
         case .outcome(.value): if recorded.steps[step] != nil { try checkDroppedMessages(isContinuing: true) }
-        case .outcome(.failure(let failed)): throw error(of: failed, at: step)
+        case .outcome(.failure(let failed)):
+            let error = error(of: failed, at: step)
+            noteFailure(error, of: step)
+            throw error
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
         }

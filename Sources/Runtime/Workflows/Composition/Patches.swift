@@ -50,6 +50,7 @@ extension RunExecution {
         guard enclosingStep == nil else { return known ?? true }
         let isNew = try known == nil && isInNewCode(patch: id)
         let hasFinished = recorded.status.isFinished || notes?.isComplete == true
+        if !(known ?? isNew), !hasFinished, !id.hasPrefix(StepKey.sdkPatchPrefix) { noteOldSide(of: step) }
         guard !isDryRun || known != nil || isNew && !hasFinished else { return false }
         var answer = PatchAnswer(
             isTaken: known ?? isNew,

@@ -34,6 +34,14 @@ extension RunExecution {
         warn(ReplayMarker(.uncancelled, RecordKey(.step, wait.key)))
     }
 
+    /// Call this when the function ends without its cancellation. An SDK calls a skipped cleanup step again.
+    func warnOfPreemptedSteps() {
+        let steps = state.withLock { state in
+            state.preemptedSteps.filter { state.names.cursor($0.name.text, .steps).occurrence == $0.occurrence + 1 }
+        }
+        for step in steps.prefix(10) where followsRelease4 { warn(ReplayMarker(.preempted, RecordKey(.step, step))) }
+    }
+
     /// Sets what the current task has observed after a call, whichever task resumed it.
     func restore(_ observation: CancellationObservers.Observation?) {
         // The parent of a cancelled task discards its error, so that task must not pass an observation on.

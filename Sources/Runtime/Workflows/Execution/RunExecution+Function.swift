@@ -31,7 +31,7 @@ extension RunExecution {
             try checkMatches()
             if case .success = result { try checkReturn() }
             if case .failure = result { try checkEnd("fails") }
-            if case .cancelled = result { try checkCancelledEnd() }
+            if case .cancelled = result { try checkCancelledEnd() } else { warnOfPreemptedSteps() }
             try checkNewBranchErrors()
             if let failure = abandonedCompensation {
                 switch result {

@@ -134,7 +134,9 @@ extension RunExecution {
                 call.didFail?()
             }
             throw error
-        case .cancelled: throw Self.cancelled
+        case .cancelled:
+            state.withLock { $0.preemptedSteps.append(step) }
+            throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
         }
     }

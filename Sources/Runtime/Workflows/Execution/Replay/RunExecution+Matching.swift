@@ -274,6 +274,7 @@ extension RunExecution {
     /// Call this before the function does something that is not in the history.
     /// - Throws: `CancellationError` if a call took the record of a patch, or the timer of a sleep that the code has dropped.
     func checkMatches() throws {
+        try checkShadowedPatches()
         if let (patch, call) = state.withLock({ $0.unclaimed.replacedPatch }) {
             if call.kind == .step { record(ReplayMarker(.replaced, call), beforeStop: true) }
             try pause(passing: patch, at: call, keepsRecord: call.kind != .step)

@@ -83,4 +83,32 @@ extension RunExecution {
                 + "without it and without a call after it", remedy: "deploy the code that has the patch",
             accepting: "skips the rest of the patch")
     }
+
+    // MARK: Stacked patches
+
+    /// Call this when a patch is false. A run that takes `b` in `if patched(b) … else if patched(a)` never asks for `a`,
+    /// so after the rollback of `b` it looks older than both.
+    func noteOldSide(of patch: StepKey) {
+        let marker = ReplayMarker(.shadowed, RecordKey(.step, patch))
+        guard recorded.steps[patch] == nil || recorded.isChecked(recorded.steps[marker.key]?.recordedAt) else { return }
+        state.withLock { state in
+            for taken in state.unclaimed.takenPatches(at: state.scheduler.position.ofRecords) {
+                state.shadowedPatches[taken] = patch
+            }
+        }
+    }
+
+    /// Call this when the replay has delivered all that it can, because the code may ask for the taken patch next.
+    func checkShadowedPatches() throws {
+        let found = state.withLock { state in
+            exchange(&state.shadowedPatches, with: [:]).filter { state.unclaimed.has(RecordKey(.step, $0.key)) }
+        }
+        guard let (taken, asked) = found.min(by: { $0.key < $1.key }) else { return }
+        record(ReplayMarker(.shadowed, RecordKey(.step, asked)), beforeStop: true)
+        let names = [taken, asked].map { $0.name.text.dropFirst(StepKey.patchPrefix.count) }
+        throw pause(
+            "the run took the patch '\(names[0])', and this code asks for '\(names[1])' in its place",
+            remedy: "deploy the code that has '\(names[0])'",
+            accepting: "takes the old side of '\(names[1])', which is right only if that patch is newer than the run")
+    }
 }

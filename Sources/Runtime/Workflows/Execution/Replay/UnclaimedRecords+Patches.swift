@@ -86,4 +86,12 @@ extension UnclaimedRecords {
         else { return nil }
         return marker.key
     }
+
+    /// Returns the user's patches that the run took at a position, before it recorded anything else.
+    func takenPatches(at position: Int64) -> [StepKey] {
+        let later = patches.filter { $0.value > position && recentPatches.contains($0.key) }
+        guard !later.isEmpty else { return [] }
+        let next = times.lazy.filter { $0.value > position && !$0.key.key.isPatchMarker }.map(\.value).min() ?? .max
+        return later.filter { $0.value <= next }.map(\.key.key)
+    }
 }

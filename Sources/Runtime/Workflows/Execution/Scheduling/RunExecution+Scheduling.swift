@@ -278,6 +278,11 @@ extension RunExecution: RunExecutorHost {
             {
                 return false
             }
+            if state.withLock({ !$0.shadowedPatches.isEmpty && $0.scheduler.hasDeliveredAll }),
+                !mayStart(checkShadowedPatches)
+            {
+                return false
+            }
             if recorded.messages != nil, state.withLock({ !$0.hasReplayed && $0.scheduler.hasDeliveredAll }) {
                 // A worker is also idle before its function has begun.
                 releaseReceipts(hasReplayed: state.withLock { $0.scheduler.calls.count > 0 })

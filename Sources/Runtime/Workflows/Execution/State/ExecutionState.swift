@@ -47,6 +47,10 @@ struct ExecutionState {
     var idle = IdlePositions()
     var movedBranches = MovedBranches()
     var branchOrder = BranchOrder()
+    /// The patches that are false, by the unclaimed patch that the run took in their place.
+    var shadowedPatches: [StepKey: StepKey] = [:]
+    /// The steps that the run's cancellation has kept from starting.
+    var preemptedSteps: [StepKey] = []
     var tokens = TokenMask()
     /// The markers that this execution has recorded, of those that a run gets only once.
     var markers: Set<ReplayMarker> = []

@@ -219,4 +219,44 @@ import Testing
         }
         #expect(world.effects == (change == "added" ? ["fee"] : []) + ["main", "last"])
     }
+
+    /// Charges by the first of the patches that is taken.
+    private func pricing(_ patches: String...) -> [any RegisterableWorkflow] {
+        let workflow = Semantics.workflow { context in
+            var price = "legacy"
+            for patch in patches where price == "legacy" {
+                if try await context.patched(patch) { price = patch }
+            }
+            _ = try await context.step("quote") { _ in 0 }
+            _ = try await context.receive(Semantics.proceed)
+            try await world.step(price, context)
+        }
+        return [workflow]
+    }
+
+    @Test("the rollback of a patch does not turn off the earlier patch behind it", arguments: [false, true])
+    func stacked(isAccepted: Bool) async throws {
+        try await play(pricing("b", "a")) { simulation in
+            #expect(try await check(pricing("a"), simulation) == [.pauses])
+            for _ in 0..<2 {
+                try await deploy(pricing("a"), simulation)
+                try #require(try await pauseReason(simulation).contains("took the patch 'b'"))
+            }
+            if isAccepted { try await accept(simulation) }
+            try await deploy(isAccepted ? pricing("a") : pricing("b", "a"), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == [isAccepted ? "legacy" : "b"])
+    }
+
+    @Test("a patch can be added before another, which a later deploy retires")
+    func addedBefore() async throws {
+        try await play(pricing("a")) { simulation in
+            for code in [pricing("b", "a"), pricing("b")] {
+                try await deploy(code, simulation)
+                #expect(try await pauseReason(simulation) == "running")
+            }
+        }
+    }
 }

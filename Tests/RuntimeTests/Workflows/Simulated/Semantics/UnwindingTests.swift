@@ -202,4 +202,29 @@ import Testing
         }
         #expect(world.effects == ["charge a", "refund a"])
     }
+
+    @Test("a retry continues as new with a version that has been registered since the failure")
+    func unknownVersion() async throws {
+        let first = Semantics.workflow { try await $0.continueAsNew(NoInput(), version: 2) }
+        let second = Workflow("subject", version: 2) { (_: NoInput, _: WorkflowContext) in 0 }
+        try await play([first]) { simulation in
+            try #require(try await simulation.status() == .failed)
+            try await simulation.redeploy([first, second])
+            try await simulation.control("run", .retry)
+            #expect(try await simulation.status() == .completed)
+        }
+    }
+
+    @Test("a run that completes without a step that its cancellation has skipped says so", arguments: [false, true])
+    func skippedStep(isRepeated: Bool) async throws {
+        let code = Semantics.workflow { context in
+            try await world.step("ship", context, seconds: 5)
+            for _ in 0..<(isRepeated ? 2 : 1) { try? await world.step("capture", context) }
+        }
+        try await play([code]) { simulation in
+            try await simulation.control("run", .cancel)
+            #expect(try await simulation.status(after: 10) == .completed)
+            #expect(try await warnings(simulation).contains("skipped step capture#0") != isRepeated)
+        }
+    }
 }
