@@ -106,7 +106,7 @@ package struct ReplayMarker: Hashable, Sendable {
         case uncancelled
         /// The run's cancellation has skipped this step, and the function has not ended with that error.
         case preempted
-        /// The run was paused because code asked for this patch in the place of one that the run had taken.
+        /// This patch became false under code that lacked an earlier patch which the run had taken.
         case shadowed
     }
 

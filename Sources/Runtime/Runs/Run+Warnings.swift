@@ -150,6 +150,9 @@ extension ReplayMarker {
         case .preempted:
             "the cancellation has skipped step \(call.key), and the function has dropped that error; shield a step that "
                 + "must run"
+        case .shadowed:
+            "the run takes the old side of the patch '\(call.key.name)', and the code lacks another that the run took; "
+                + "that is right if the other was retired, and may be wrong after its rollback"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
         case .retried, .redone, .restarted, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced,
             .inDoubt,
@@ -157,7 +160,7 @@ extension ReplayMarker {
             .inexact,
             .stale, .sentEarlier,
             .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared,
-            .queued, .ascending, .descending, .shadowed:
+            .queued, .ascending, .descending:
             nil
         }
     }

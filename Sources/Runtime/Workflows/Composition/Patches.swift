@@ -50,7 +50,7 @@ extension RunExecution {
         guard enclosingStep == nil else { return known ?? true }
         let isNew = try known == nil && isInNewCode(patch: id)
         let hasFinished = recorded.status.isFinished || notes?.isComplete == true
-        if !(known ?? isNew), !hasFinished, !id.hasPrefix(StepKey.sdkPatchPrefix) { noteOldSide(of: step) }
+        let isDeferred = known == nil && !isNew && !hasFinished && defersOldSide(of: id)
         guard !isDryRun || known != nil || isNew && !hasFinished else { return false }
         var answer = PatchAnswer(
             isTaken: known ?? isNew,
@@ -58,7 +58,7 @@ extension RunExecution {
         if semantics == .v1 || answer.isTaken && !answer.isImmediate {
             answer.isTaken = try await value(at: step) { _ in isNew }
         } else if known == nil {
-            if !isDryRun { try record(answer, as: step) }
+            if !isDryRun, !isDeferred { try record(answer, as: step) }
         } else {
             claim(RecordKey(.step, step))
             state.withLock { $0.matcher.claim(RecordKey(.step, step)) }
@@ -69,7 +69,7 @@ extension RunExecution {
     }
 
     /// Does not wait. No call starts before a taken patch is committed, so that older code cannot run the other side too.
-    private func record(_ answer: PatchAnswer, as step: StepKey) throws {
+    func record(_ answer: PatchAnswer, as step: StepKey) throws {
         let (record, value) = (RecordKey(.step, step), try encode(answer.isTaken, "the answer of a patch"))
         let isLast = executor.isLastJob
         state.withLock { state in

@@ -86,27 +86,36 @@ extension RunExecution {
 
     // MARK: Stacked patches
 
-    /// Call this when a patch is false. A run that takes `b` in `if patched(b) … else if patched(a)` never asks for `a`,
-    /// so after the rollback of `b` it looks older than both.
-    func noteOldSide(of patch: StepKey) {
-        let marker = ReplayMarker(.shadowed, RecordKey(.step, patch))
-        guard recorded.steps[patch] == nil || recorded.isChecked(recorded.steps[marker.key]?.recordedAt) else { return }
-        state.withLock { state in
-            for taken in state.unclaimed.takenPatches(at: state.scheduler.position.ofRecords) {
-                state.shadowedPatches[taken] = patch
-            }
+    /// Call this when a patch without a record is false. A run that takes `b` in `if patched(b) … else if patched(a)`
+    /// never asks for `a`, so after the rollback of `b` it looks older than both.
+    /// - Returns: whether `checkShadowedPatches` records the answer.
+    func defersOldSide(of id: String) -> Bool {
+        guard !id.hasPrefix(StepKey.sdkPatchPrefix) else { return false }
+        let (isDeferred, lacksEarlierPatch) = state.withLock { state in
+            let position = state.scheduler.position.ofRecords
+            let taken = state.unclaimed.takenPatches(at: position, in: recorded)
+            if !taken.isEmpty { state.shadowedPatches.append((StepKey(StepKey.patchPrefix + id, 0), taken)) }
+            return (!taken.isEmpty, !state.unclaimed.missingPatches(until: position).isEmpty)
         }
+        if lacksEarlierPatch { warn(ReplayMarker(.shadowed, RecordKey(.step, StepKey(id, 0)))) }
+        return isDeferred
     }
 
     /// Call this when the replay has delivered all that it can, because the code may ask for the taken patch next.
     func checkShadowedPatches() throws {
-        let found = state.withLock { state in
-            exchange(&state.shadowedPatches, with: [:]).filter { state.unclaimed.has(RecordKey(.step, $0.key)) }
+        let deferred = state.withLock { exchange(&$0.shadowedPatches, with: []) }
+        for (asked, taken) in deferred {
+            let missing = state.withLock { state in taken.filter { state.unclaimed.has(RecordKey(.step, $0)) } }
+            if let first = missing.min() { throw pause(asking: asked, for: first) }
         }
-        guard let (taken, asked) = found.min(by: { $0.key < $1.key }) else { return }
-        record(ReplayMarker(.shadowed, RecordKey(.step, asked)), beforeStop: true)
+        for (asked, _) in deferred where !isDryRun {
+            try record(PatchAnswer(isTaken: false, isImmediate: isUpgraded), as: asked)
+        }
+    }
+
+    private func pause(asking asked: StepKey, for taken: StepKey) -> CancellationError {
         let names = [taken, asked].map { $0.name.text.dropFirst(StepKey.patchPrefix.count) }
-        throw pause(
+        return pause(
             "the run took the patch '\(names[0])', and this code asks for '\(names[1])' in its place",
             remedy: "deploy the code that has '\(names[0])'",
             accepting: "takes the old side of '\(names[1])', which is right only if that patch is newer than the run")

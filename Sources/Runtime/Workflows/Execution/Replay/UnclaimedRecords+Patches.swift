@@ -88,10 +88,13 @@ extension UnclaimedRecords {
     }
 
     /// Returns the user's patches that the run took at a position, before it recorded anything else.
-    func takenPatches(at position: Int64) -> [StepKey] {
+    func takenPatches(at position: Int64, in run: Run) -> [StepKey] {
         let later = patches.filter { $0.value > position && recentPatches.contains($0.key) }
         guard !later.isEmpty else { return [] }
-        let next = times.lazy.filter { $0.value > position && !$0.key.key.isPatchMarker }.map(\.value).min() ?? .max
+        var next = Int64.max
+        for (record, time) in times where time > position && !record.key.isPatchMarker {
+            next = min(next, record.kind == .receipt ? run.messages?.timeOfTaking(record.key) ?? .max : time)
+        }
         return later.filter { $0.value <= next }.map(\.key.key)
     }
 }

@@ -47,8 +47,8 @@ struct ExecutionState {
     var idle = IdlePositions()
     var movedBranches = MovedBranches()
     var branchOrder = BranchOrder()
-    /// The patches that are false, by the unclaimed patch that the run took in their place.
-    var shadowedPatches: [StepKey: StepKey] = [:]
+    /// The false patches that are not recorded yet, with the unclaimed ones that the run took in their place.
+    var shadowedPatches: [(asked: StepKey, taken: [StepKey])] = []
     /// The steps that the run's cancellation has kept from starting.
     var preemptedSteps: [StepKey] = []
     var tokens = TokenMask()

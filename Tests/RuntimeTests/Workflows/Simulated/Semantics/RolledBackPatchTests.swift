@@ -230,6 +230,7 @@ import Testing
             _ = try await context.step("quote") { _ in 0 }
             _ = try await context.receive(Semantics.proceed)
             try await world.step(price, context)
+            if try await context.patched("a") { try await world.step("a", context) }
         }
         return [workflow]
     }
@@ -247,7 +248,7 @@ import Testing
             try await simulation.signal("run", Semantics.proceed, 1)
             #expect(try await simulation.status() == .completed)
         }
-        #expect(world.effects == [isAccepted ? "legacy" : "b"])
+        #expect(world.effects == (isAccepted ? ["legacy"] : ["b", "a"]))
     }
 
     @Test("a patch can be added before another, which a later deploy retires")
