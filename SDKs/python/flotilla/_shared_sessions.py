@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from ._encoding import log
-from ._flask import WRITE
+from ._session_turns import WRITE, is_shared
 
 
 class _Step:
@@ -51,7 +51,7 @@ def _listen(session_class: Any) -> None:
 
 
 def _note(session: Any, writes: bool = False) -> _Use | None:
-    if (transaction := session.get_transaction()) is None:
+    if is_shared(session) or (transaction := session.get_transaction()) is None:
         return None
     step, use = _step.get(), _uses.get(transaction)
     if use is None:

@@ -12,6 +12,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from . import _shared_sessions
+from ._session_turns import is_shared
 
 #: The transactions that the steps on the current step's thread have begun. Even a read leaves one open.
 _begun: ContextVar[weakref.WeakSet[Any] | None] = ContextVar("flotilla.transactions", default=None)
@@ -34,7 +35,7 @@ def _listen(session_class: Any) -> None:
 
 def _note(session: object, transaction: object) -> None:
     # An `AsyncSession` can only be rolled back on its loop.
-    if (begun := _begun.get()) is not None and asyncio._get_running_loop() is None:
+    if (begun := _begun.get()) is not None and asyncio._get_running_loop() is None and not is_shared(session):
         begun.add(transaction)
 
 

@@ -49,13 +49,9 @@ async def test_a_step_does_not_commit_the_writes_of_a_concurrent_one(app):
         flask.g.text = text
         both.wait()
         db.session.add(Note(text=flask.g.text))
-        both.wait()
-        try:
-            if text != "mailed":
-                raise ValueError("declined")
-            db.session.commit()
-        finally:
-            both.wait()
+        if text != "mailed":
+            raise ValueError("declined")
+        db.session.commit()
 
     notes = await notes_after(app, lambda: asyncio.gather(note("paid"), note("mailed"), return_exceptions=True))
     assert notes == ["mailed"]
@@ -99,18 +95,6 @@ async def test_the_next_step_can_commit_what_a_step_has_left(app, how):
     assert await notes_after(app, body) == ["paid"]
 
 
-async def test_concurrent_steps_cannot_both_leave_writes(app):
-    both = threading.Barrier(2, timeout=30)
-
-    @flotilla.step
-    def write(text: str) -> None:
-        db.session.add(Note(text=text))
-        both.wait()
-
-    with pytest.raises(flotilla.RunFailed, match="commit before"):
-        await notes_after(app, lambda: asyncio.gather(write("a"), write("b")))
-
-
 async def test_the_next_step_can_change_a_row_that_a_step_has_kept(app):
     @flotilla.step
     def load() -> None:
@@ -126,5 +110,119 @@ async def test_the_next_step_can_change_a_row_that_a_step_has_kept(app):
     async def body():
         await load()
         await pay()
+
+    assert await notes_after(app, body) == ["paid"]
+
+
+def step_of(kind, function, **options):
+    async def call(*arguments):
+        await asyncio.sleep(0)
+        function(*arguments)
+        await asyncio.sleep(0)
+
+    return flotilla.step(name=function.__name__, **options)(call if kind == "async" else function)
+
+
+@pytest.mark.parametrize("first", ["def", "async"])
+@pytest.mark.parametrize("second", ["def", "async"])
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("other", ["idles", "reads", "commits", "rolls back", "fails", "retries"])
+async def test_concurrent_steps_store_exactly_what_they_commit(app, first, second, order, other):
+    rows, attempts = {}, []
+
+    def save(text):
+        rows[text] = Note(text=text)
+        db.session.add(rows[text])
+        db.session.commit()
+
+    def mark():
+        rows["a"].text = "a!"
+        db.session.commit()
+
+    def interfere():
+        attempts.append(other)
+        if other == "reads":
+            assert rows["a"].text
+        elif other != "idles":
+            rows["b"].text += "!"
+            if attempts in (["fails"], ["retries"]):
+                raise ValueError("declined")
+            db.session.rollback() if other == "rolls back" else db.session.commit()
+
+    retry = {"retry": flotilla.Retry(2, delay=0.001)} if other == "retries" else {}
+    steps = [step_of(first, mark), step_of(second, interfere, **retry)][::order]
+    saves = step_of(first, save), step_of(second, save)
+
+    async def body():
+        await asyncio.gather(saves[0]("a"), saves[1]("b"))
+        outcomes = await asyncio.gather(*(each() for each in steps), return_exceptions=True)
+        assert outcomes.count(None) == (1 if other == "fails" else 2)
+        await saves[0]("c")
+
+    assert sorted(await notes_after(app, body)) == ["a!", "b!" if other in ("commits", "retries") else "b", "c"]
+
+
+@pytest.mark.parametrize("kind", ["def", "async"])
+@pytest.mark.parametrize("writes", [False, True])
+async def test_a_failed_step_does_not_silently_drop_what_another_has_left(app, kind, writes):
+    def act(text):
+        session = db.session()
+        if session.new and not writes and text == "bad":
+            raise ValueError("declined")
+        session.add(Note(text=text))
+        if text == "bad":
+            raise ValueError("declined")
+        if text == "last":
+            session.commit()
+
+    step = step_of(kind, act)
+
+    async def body():
+        await step("first")
+        await asyncio.gather(step("bad"), return_exceptions=True)
+        await step("last")
+
+    if writes:
+        with pytest.raises(flotilla.RunFailed, match="commit before"):
+            await notes_after(app, body)
+    else:
+        assert await notes_after(app, body) == ["first", "last"]
+
+
+async def test_an_async_step_cannot_join_writes_that_another_holds_across_an_await(app):
+    tried = asyncio.Event()
+
+    @flotilla.step
+    async def write() -> None:
+        try:
+            db.session.add(Note(text="paid"))
+        except flotilla.WrongState:
+            return tried.set()
+        await tried.wait()
+        db.session.commit()
+
+    assert await notes_after(app, lambda: asyncio.gather(write(), write())) == ["paid"]
+
+
+async def test_a_step_that_outlives_the_context_can_commit(app):
+    added, left = asyncio.Event(), asyncio.Event()
+
+    @flotilla.step
+    async def write() -> None:
+        db.session.add(Note(text="paid"))
+        added.set()
+        await left.wait()
+        db.session.commit()
+
+    @flotilla.step
+    async def follow(has_left: bool) -> None:
+        left.set() if has_left else await added.wait()
+
+    async def body():
+        with app.app_context():
+            writing = asyncio.ensure_future(write())
+            await follow(False)
+        await follow(True)
+        await writing
 
     assert await notes_after(app, body) == ["paid"]
