@@ -35,6 +35,7 @@ _BASE, _PLACE, _WRAPPED, _DROPPED, _TYPED, _ADDED = "$base", "$place", "$wrapped
 _ANCESTORS, _MARK, _AMBIGUOUS, _TEXT, _BYTES = "$ancestors", "$mark", "$ambiguous", "$text", "$bytes"
 _SUBSTITUTE = "$substitute"
 _JAVA_FIELDS = ("$derived", "$baseFields", "$fields")
+_REMEDY = "catch the error in the step, and raise a @flotilla.error class with the fields that handlers need"
 _KEPT_TEXT = "_flotilla_text"
 
 _by_name: dict[str, type[Exception]] = {}
@@ -289,7 +290,10 @@ def _typed(kind: type, attributes: dict[str, object]) -> Iterator[str]:
                 yield name
                 continue
         if type(item) is not bytes:
-            warn(f"{kind.__qualname__}.{name} comes back as plain JSON; annotate it with a type that restores it")
+            warn(
+                f"{kind.__qualname__}.{name} comes back as plain JSON; annotate it with a type that restores it, "
+                f"or {_REMEDY}"
+            )
 
 
 def _is_public(kind: type, name: str) -> bool:
@@ -351,13 +355,13 @@ def _attributes(problem: BaseException) -> dict[str, object]:
     return _django_errors.flattened(problem, slots | _public(problem) | {"args": problem.args})
 
 
-def snapshot(problem: BaseException | None) -> dict[str, bytes]:
+def snapshot(problem: BaseException | None) -> dict[str, str]:
     """Returns the JSON of a registered exception's attributes, to notice when a handler changes them."""
     written = {}
     if problem is not None and is_registered(problem):
         for name, item in (_attributes(problem) | _public(problem)).items():
             with contextlib.suppress(Unencodable):
-                written[name] = encode(item)
+                written[name] = encode(item).decode()
     return written
 
 
@@ -440,7 +444,7 @@ def _encodable(
         if largest != _ADDED:
             without_args = "as the fields give them" if dataclasses.is_dataclass(problem) else "empty"
             result = without_args if largest == "args" else "as None"
-            warn(f"{owner}.{largest} comes back {result}: it is too large or not JSON")
+            warn(f"{owner}.{largest} comes back {result}: it is too large or not JSON; {_REMEDY}")
     return {name: attributes[name] for name in sizes} | ({_DROPPED: dropped} if dropped else {})
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import enum
+import json
 import pickle
 import subprocess
 import threading
@@ -804,3 +805,23 @@ async def test_an_attribute_that_the_engine_cannot_parse_does_not_cost_the_class
             return error.code
 
     assert await result_of(catching) == 7
+
+
+async def test_the_attributes_of_a_restored_error_can_be_dumped_as_json():
+    @flotilla.error
+    class Dumped(Exception):
+        def __init__(self):
+            self.reason = "no funds"
+
+    @flotilla.step
+    def charge() -> None:
+        raise Dumped
+
+    @flotilla.workflow
+    async def pay() -> str:
+        try:
+            return await charge()
+        except Dumped as error:
+            return json.loads(json.dumps(vars(error)))["reason"]
+
+    assert await result_of(pay) == "no funds"
