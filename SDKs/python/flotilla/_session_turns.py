@@ -128,6 +128,7 @@ def _guarded(base: Any) -> type:
             else:
                 turns.must_close = True
 
+    members: dict[str, object]
     members = {"__getattribute__": get, "commit": commit, "rollback": rollback, "close": close, _TURNS: None}
     # A refresh tests its session before it reads the row's key, which the current turn may change.
     members["__bool__"] = lambda session: session.info is not None
