@@ -3,6 +3,9 @@ import FlotillaValues
 
 extension Run {
     static let warningsMax = 20
+    package static let droppedCancellationWarning =
+        "the function has caught its cancellation and continued as new; unless that is intended, terminate the run, and "
+        + "rethrow that error"
 
     private var relationWarnings: [String] {
         if status == .completed, let parent = relations?.parent, !InternalID.isInternal(parent.workflowID) {
@@ -67,6 +70,9 @@ extension Run {
         var general = suspicion + relationWarnings + interruptionWarnings + unfinishedStepWarnings
         if status == .cancelled || status == .failed && retryPlan?.isCompensated == true, isBaselineOfOperator {
             general.append("a difference in its code was accepted, so recorded steps may not have been undone")
+        }
+        if formerCancellationAt != 0, cancellation == nil, type.name.utf8.first != UInt8(ascii: "$") {
+            general.append(Self.droppedCancellationWarning)
         }
         let all =
             general

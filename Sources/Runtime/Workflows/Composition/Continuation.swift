@@ -52,6 +52,9 @@ extension RunExecution {
         defer { if state.withLock({ $0.lifecycle.continuation == nil }) { holdMessages(false) } }
         let announce: @Sendable () -> Void = { [self] in
             do { try checkContinuation() } catch { return fail(record, error) }
+            if isCancelled {
+                environment.logger.log(.warning, "run \(key): \(Run.droppedCancellationWarning)", metadata)
+            }
             var announcement = continuation
             (announcement.input, announcement.announcement) = ([], step.occurrence)
             submit(

@@ -151,6 +151,9 @@ extension RunExecution {
         if let position = traits.madeAt, !mayStart({ try admit(step, madeAt: position, undoing: traits.undoCause) }) {
             throw await hold(step)
         }
+        if traits.madeAt == nil, recorded.lastPlace != 0, !mayStart({ try checkPatches(continuing: step) }) {
+            throw await hold(step)
+        }
         if hasFingerprint, state.withLock({ $0.matcher.noteStart(of: step) }) { try checkMatches() }
     }
 

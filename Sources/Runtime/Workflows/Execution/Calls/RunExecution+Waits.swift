@@ -83,8 +83,9 @@ extension RunExecution {
     package func sleep(_ setting: WorkflowOperation.TimerSetting, as timer: StepKey, listens: Bool = true) async throws
     {
         var traits = PendingCall.Traits()
-        (traits.listens, traits.overdue) = (listens, overdue(timer: timer))
-        if traits.overdue != nil, let known = recorded.timers[timer],
+        let known = recordedTimer(timer, for: setting)
+        (traits.listens, traits.overdue) = (listens, known.flatMap { overdue(timer: timer, $0) })
+        if traits.overdue != nil, let known,
             max(known.startedAt, recorded.restartedAt) > recorded.replayBaseline
         {
             traits.hasExpired =
@@ -93,7 +94,7 @@ extension RunExecution {
         }
         defer { close(RecordKey(.sleep, timer)) }
         let reply = try await schedule(RecordKey(.sleep, timer), .wait, traits: traits) { [self] in
-            if let known = recorded.timers[timer], !isAhead(known.startedAt) {
+            if let known, !isAhead(known.startedAt) {
                 wait(for: timer, until: known.deadline)
             } else {
                 submit(
@@ -102,6 +103,20 @@ extension RunExecution {
             }
         }
         if case .cancelled = reply { throw Self.cancelled }
+    }
+
+    /// A timeout that a deploy has raised gets the later deadline. The end of its block is not recorded, so the old
+    /// deadline may belong to a smaller block that ended in time.
+    private func recordedTimer(_ timer: StepKey, for setting: WorkflowOperation.TimerSetting) -> Run.Timer? {
+        guard var known = recorded.timers[timer] else { return nil }
+        guard case .after(let length) = setting, !known.hasFired, known.fingerprint != 0,
+            Run.Timer.isTimeout(known.fingerprint, name: timer.name),
+            state.withLock({ $0.matcher.fingerprint(of: RecordKey(.sleep, timer)) }) != known.fingerprint
+        else { return known }
+        let (end, overflow) = max(known.startedAt, recorded.startedAt, recorded.restartedAt).addingReportingOverflow(
+            length)
+        known.deadline = max(known.deadline, overflow ? .max : end)
+        return known
     }
 
     /// Whether a wait began while the group's time was ahead. Proposing it again lets the group correct its deadline.

@@ -393,6 +393,7 @@ extension RunExecution {
                 if call.key.isValue { try admit(value: call.key) }
                 if state.withLock({ $0.matcher.noteStart(of: call) }) { notes?.note(continuing: call) }
                 if let start = positionBeforeTimeouts { try checkTimeouts(of: call, since: start, hasEnded: false) }
+                if call.isEffect, recorded.begunAt(of: call.key) != nil { try checkPatches(continuing: call) }
                 guard let traits = state.withLock({ $0.scheduler.calls[call]?.traits }), let position = traits.madeAt
                 else { continue }
                 try admit(call, madeAt: position, undoing: traits.undoCause)

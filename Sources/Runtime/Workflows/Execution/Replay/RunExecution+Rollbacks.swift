@@ -84,6 +84,23 @@ extension RunExecution {
             accepting: "skips the rest of the patch")
     }
 
+    /// Call this before a started step runs again. Without a patch, another closure of its name may have got its record.
+    func checkPatches(continuing step: RecordKey) throws {
+        // An added call may lie before a patch that the code still has.
+        guard state.withLock({ !$0.unclaimed.patches.isEmpty && !$0.scheduler.hasAddedCall }) else { return }
+        try checkShadowedPatches()
+        let (known, next) = (recorded.fingerprint(of: step.key), StepKey(step.key.name.text, step.key.occurrence + 1))
+        guard known == 0 || Fingerprint.isUnknownUndo(known),
+            step.key.occurrence > 0 || recorded.steps[next] != nil || recorded.begunAt(of: next) != nil
+        else { return }
+        // This moves the records before the position to the passed ones.
+        _ = laterRecord
+        if let patch = state.withLock({ $0.unclaimed.patchBeforeDroppedStep ?? $0.unclaimed.patchBeforeUnclaimedStep })
+        {
+            try pause(passing: patch, at: step)
+        }
+    }
+
     // MARK: Stacked patches
 
     /// Call this when a patch without a record is false. A run that takes `b` in `if patched(b) … else if patched(a)`

@@ -97,4 +97,12 @@ extension UnclaimedRecords {
         }
         return later.filter { $0.value <= next }.map(\.key.key)
     }
+
+    /// Returns a patch that the code lacks together with a later step, wherever the position is.
+    var patchBeforeUnclaimedStep: StepKey? {
+        guard let patch = Self.earliest(of: patches.filter { recentPatches.contains($0.key) }),
+            let time = patches[patch]
+        else { return nil }
+        return firstEffect(after: time) == nil ? nil : patch.key
+    }
 }

@@ -30,9 +30,8 @@ extension RunExecution {
         return try make(max(deadline, start + 1, recorded.startedAt))
     }
 
-    func overdue(timer: StepKey) -> OverdueWait? {
-        guard let known = recorded.timers[timer] else { return nil }
-        return overdue(RecordKey(.sleep, timer), from: known.startedAt, until: known.deadline) { [address] in
+    func overdue(timer: StepKey, _ known: Run.Timer) -> OverdueWait? {
+        overdue(RecordKey(.sleep, timer), from: known.startedAt, until: known.deadline) { [address] in
             OverdueWait(deadline: $0, outcome: .done) { .fireTimer(address, timer, at: $0) }
         }
     }

@@ -227,4 +227,36 @@ import Testing
             #expect(try await warnings(simulation).contains("skipped step capture#0") != isRepeated)
         }
     }
+
+    @Test("a cancellation that an earlier execution has dropped is still reported")
+    func cancellationBeforeContinuation() async throws {
+        let code = Semantics.workflow { context in
+            try? await context.sleep(for: .seconds(100))
+            try await context.continueAsNew(NoInput())
+        }
+        try await play([code]) { simulation in
+            try await simulation.control("run", .cancel)
+            #expect(try await simulation.status(after: 250) == .running)
+            #expect(try await warnings(simulation).contains("has caught its cancellation"))
+        }
+    }
+
+    @Test("a timeout that a deploy has widened and raised does not expire at its old deadline", arguments: [1, 50])
+    func widenedTimeout(old: Int) async throws {
+        @Sendable func code(isWide: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await context.withTimeout(.seconds(isWide ? 200 : old)) {
+                    try await world.step("charge", context)
+                    if isWide { _ = try await context.receive(Semantics.proceed) }
+                }
+                if !isWide { _ = try await context.receive(Semantics.proceed) }
+            }
+            return [workflow]
+        }
+        try await play(code(isWide: false)) { simulation in
+            try await deploy(code(isWide: true), simulation)
+            #expect(try await simulation.status(after: 100) == .running)
+            #expect(try await simulation.status(after: 110) == .failed)
+        }
+    }
 }
