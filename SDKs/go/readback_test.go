@@ -21,8 +21,9 @@ func TestAnObjectKeepsItsStateIfTheNewOneWouldNotComeBack(t *testing.T) {
 	ctx, node := limited(t), openNode(t, Config{}, store)
 	must(t, second(set.Call(ctx, node, "k", 0)))
 	fails(t, second(set.Call(ctx, node, "k", 1)), ErrRejected, "state")
-	fails(t, second(set.Call(ctx, node, "k", 2)), ErrRejected, "digits")
 	returns(t, state{ID: 1.0})(store.State(ctx, node, "k"))
+	must(t, second(set.Call(ctx, node, "k", 2)))
+	returns(t, states[2])(store.State(ctx, node, "k"))
 }
 
 func TestASignalThatItsTypeCannotDecodeIsRefusedAtTheSender(t *testing.T) {
