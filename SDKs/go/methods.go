@@ -1,6 +1,10 @@
 package flotilla
 
 import (
+	"bytes"
+	"encoding/json"
+	"math"
+	"net"
 	"reflect"
 	"time"
 )
@@ -8,37 +12,102 @@ import (
 // alteredDepthMax ends the cycles that a type's own methods may keep out of its JSON.
 const alteredDepthMax = 6
 
+const (
+	presenceAdvice = "make its JSON tell such values apart, as a pointer with omitempty does"
+	timeAdvice     = "write the whole time with its offset, as time.RFC3339Nano does, or convert it beforehand"
+	elementsAdvice = "keep all its elements and keys"
+	valueAdvice    = "write it in full, or round, sort or normalize it beforehand"
+)
+
+func adviceIf(isAltered bool, advice string) string {
+	if isAltered {
+		return advice
+	}
+	return ""
+}
+
 // findAltered returns the path of a part that differs between a value and its copy, although their JSON is the same.
-// Unexported fields may be caches, so of those only booleans count, which is how optional values mark their presence.
-func findAltered(a, b reflect.Value, depth int) (path string, found bool) {
+// The advice is empty if there is none. Paths have no index or key, so that each is logged once.
+func findAltered(a, b reflect.Value, depth int) (path, advice string) {
 	if depth > alteredDepthMax {
-		return "", false
+		return "", ""
+	}
+	switch t := a.Type(); {
+	case !a.CanInterface():
+	case t.Kind() == reflect.Struct && t.ConvertibleTo(typeOf[time.Time]()):
+		one, other := a.Convert(typeOf[time.Time]()).Interface().(time.Time), b.Convert(typeOf[time.Time]()).Interface().(time.Time)
+		_, offset := one.Zone()
+		_, otherOffset := other.Zone()
+		return "", adviceIf(!one.Equal(other) || offset != otherOffset, timeAdvice)
+	case depth > 0 && shapeOf(t).isCustom && !isSameByMethods(a, b):
+		// A decimal shows its value only in its own JSON, which the enclosing type may bypass.
+		return "", valueAdvice
+	case t == typeOf[net.IP]() || t == typeOf[json.RawMessage]():
+		return "", "" // These have several forms of one value.
 	}
 	switch a.Kind() {
 	case reflect.Struct:
 		for i := 0; i < a.NumField(); i++ {
+			// Unexported fields may be caches. Booleans count, because optional values mark their presence with them.
 			field := a.Type().Field(i)
 			if (isEncoded(field) || field.Type.Kind() == reflect.Bool) && !isLeftOut(a.Type(), field) {
-				if path, found := findAltered(a.Field(i), b.Field(i), depth+1); found {
-					return "." + field.Name + path, true
+				if path, advice := findAltered(a.Field(i), b.Field(i), depth+1); advice != "" {
+					return "." + field.Name + path, advice
 				}
 			}
 		}
-		return "", false
+		return "", ""
 	case reflect.Pointer, reflect.Interface:
-		if a.IsNil() || b.IsNil() || a.Elem().Type() != b.Elem().Type() {
-			return "", !a.IsNil() || !b.IsNil()
+		if a.IsNil() || b.IsNil() {
+			return "", adviceIf(a.IsNil() != b.IsNil(), presenceAdvice)
+		} else if a.Elem().Type() != b.Elem().Type() {
+			return "", "declare its concrete type"
 		}
 		return findAltered(a.Elem(), b.Elem(), depth+1)
-	case reflect.Slice, reflect.Map:
-		// Their elements may have another order or form, as those of a set or a net.IP have.
-		return "", (a.Len() == 0) != (b.Len() == 0)
-	case reflect.Array, reflect.Func, reflect.Chan, reflect.UnsafePointer:
-		return "", false
+	case reflect.Slice, reflect.Array, reflect.Map:
+		return findAlteredElement(a, b, depth+1)
+	case reflect.Func, reflect.Chan, reflect.UnsafePointer:
+		return "", ""
 	case reflect.Bool:
-		return "", a.Bool() != b.Bool()
+		return "", adviceIf(a.Bool() != b.Bool(), presenceAdvice)
+	case reflect.Float32, reflect.Float64:
+		return "", adviceIf(a.Float() != b.Float() && !(math.IsNaN(a.Float()) && math.IsNaN(b.Float())), valueAdvice)
 	}
-	return "", a.CanInterface() && a.Interface() != b.Interface()
+	return "", adviceIf(a.CanInterface() && a.Interface() != b.Interface(), valueAdvice)
+}
+
+func findAlteredElement(a, b reflect.Value, depth int) (path, advice string) {
+	if a.Len() != b.Len() {
+		return "", elementsAdvice
+	} else if reflect.DeepEqual(a.Interface(), b.Interface()) {
+		return "", ""
+	}
+	if a.Kind() != reflect.Map {
+		for i := 0; i < a.Len() && advice == ""; i++ {
+			path, advice = findAltered(a.Index(i), b.Index(i), depth)
+		}
+		return "[i]" + path, advice
+	}
+	for entry := a.MapRange(); advice == "" && entry.Next(); {
+		// Keys such as times need not be == to their copies, so only a missing string or integer counts.
+		key := entry.Key()
+		if other := b.MapIndex(key); other.IsValid() {
+			path, advice = findAltered(entry.Value(), other, depth)
+		} else if key.Kind() == reflect.String || key.CanInt() || key.CanUint() {
+			return "", elementsAdvice
+		}
+	}
+	return "[key]" + path, advice
+}
+
+// isSameByMethods reports whether a copy is equal, or encodes as its original does.
+func isSameByMethods(a, b reflect.Value) bool {
+	if isEmpty(a) && isEmpty(b) || reflect.DeepEqual(a.Interface(), b.Interface()) {
+		return true
+	}
+	one, _ := json.Marshal(addressable(a).Addr().Interface())
+	other, _ := json.Marshal(addressable(b).Addr().Interface())
+	return bytes.Equal(one, other) || isShuffled(a, one, other)
 }
 
 // isKeyAltered compares a key with a copy that has the same text. Unexported fields count, because lookups use them.
@@ -63,8 +132,9 @@ func (c comparison) noteAltered(a, b reflect.Value) {
 	if c.altered == nil || c.isInAny || exactTypes[a.Type()] {
 		return
 	}
-	if path, found := findAltered(a, b, 0); found {
-		c.altered[a.Type().String()+path] = true
+	defer func() { _ = recover() }() // A field's method may panic, which must not make the value undecodable.
+	if path, advice := findAltered(a, b, 0); advice != "" {
+		c.altered[a.Type().String()+path] = advice
 	}
 }
 
@@ -76,8 +146,8 @@ func (s *session) warnOfAltered(c comparison, d difference, t reflect.Type, subj
 	if d.severity == replaced {
 		s.warnOnce(literalWarning{t, d.text}, d.describe(subject))
 	}
-	for part := range c.altered {
-		text := "the type's own methods change " + part + "; make its JSON tell such values apart, as a pointer with omitempty does"
+	for part, advice := range c.altered {
+		text := "the type's own methods change " + part + "; " + advice
 		s.warnOnce(key(part), difference{text: text}.describe(subject))
 	}
 }

@@ -3,6 +3,7 @@ package flotilla_test
 import (
 	"encoding/json"
 	"math/big"
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -64,4 +65,49 @@ func TestAKeyThatChangesBehindTheSameTextIsLoggedOnce(t *testing.T) {
 	equal(t, strings.Count(logOfResult(t, map[joinedKey]int{{"a:b", "c"}: 1}), "its keys change"), 1)
 	equal(t, strings.Count(logOfResult(t, map[joinedKey]int{{"a", "b"}: 1}), "its keys change"), 0)
 	equal(t, strings.Count(logOfResult(t, map[time.Time]int{time.Now(): 1}), "its keys change"), 0)
+}
+
+// rewritten comes back with Back in place of V.
+type rewritten[T any] struct{ V, Back T }
+
+func (r rewritten[T]) MarshalJSON() ([]byte, error) { return json.Marshal(&r.Back) }
+func (r *rewritten[T]) UnmarshalJSON(data []byte) error {
+	err := json.Unmarshal(data, &r.Back)
+	r.V = r.Back
+	return err
+}
+
+func logsChange[T any](t *testing.T, value, back T, text string, count int) {
+	t.Helper()
+	equal(t, strings.Count(logOfResult(t, rewritten[T]{value, back}), text), count)
+}
+
+type wholeSeconds time.Time
+
+func (s wholeSeconds) MarshalText() ([]byte, error) {
+	return time.Time(s).Truncate(time.Second).MarshalText()
+}
+func (s *wholeSeconds) UnmarshalText(text []byte) error { return (*time.Time)(s).UnmarshalText(text) }
+
+func TestATimeADecimalOrAnElementThatMethodsChangeIsLoggedOnce(t *testing.T) {
+	at := time.Unix(1000, 5).UTC()
+	logsChange(t, at, at.Add(1), ".V; write the whole time", 1)
+	logsChange(t, at.In(time.FixedZone("", 3600)), at, ".V; write the whole time", 1)
+	equal(t, strings.Count(logOfResult(t, wholeSeconds(at)), "wholeSeconds; write the whole time"), 1)
+	logsChange(t, big.NewRat(1, 3), big.NewRat(33, 100), ".V; write it in full", 1)
+	logsChange(t, [1]int{1}, [1]int{2}, ".V[i]; write it in full", 1)
+	logsChange(t, []time.Time{at}, []time.Time{{}}, ".V[i]; write the whole time", 1)
+	logsChange(t, []int{1, 1}, []int{1}, ".V; keep all", 1)
+	logsChange(t, map[string]int{"a": 1}, map[string]int{"a": 2}, ".V[key]", 1)
+	logsChange(t, map[string]int{"A": 1}, map[string]int{"a": 1}, ".V; keep all", 1)
+}
+
+func TestAnotherFormOfTheSameValueIsNotLogged(t *testing.T) {
+	value := struct {
+		At     map[time.Time]time.Time
+		Hosts  []net.IP
+		Amount *big.Rat
+		Raw    json.RawMessage
+	}{map[time.Time]time.Time{time.Now(): time.Now()}, []net.IP{{127, 0, 0, 1}}, new(big.Rat), []byte("[ 1 ]")}
+	logsChange(t, value, value, "own methods", 0)
 }

@@ -143,12 +143,12 @@ func encodeOnBehalf[T any](s *session, value T, given any, subject string) ([]by
 	}
 	copied := value
 	original := reflect.ValueOf(&copied).Elem()
-	c := comparison{altered: map[string]bool{}}
+	c := comparison{altered: map[string]string{}}
 	d := c.roundTrip(original, data)
 	if d.severity > replaced {
 		// encoding/json calls a method with a pointer receiver, such as big.Int's, only through a pointer.
 		if other, err := encode(&copied, subject); err == nil {
-			c = comparison{altered: map[string]bool{}}
+			c = comparison{altered: map[string]string{}}
 			found := c.roundTrip(original, other)
 			if found.severity <= replaced {
 				s.warnOfAltered(c, found, t, subject)
@@ -272,8 +272,8 @@ type comparison struct {
 	isInAny bool
 	// isInMethod says that a method of an enclosing type may have changed even a plain value.
 	isInMethod bool
-	// altered collects the parts that a type's own methods change, unless it is nil.
-	altered map[string]bool
+	// altered collects advice for the parts that a type's own methods change, unless it is nil.
+	altered map[string]string
 }
 
 var lost = difference{changed, "", "its JSON lacks it or changes it; check the tags, the embedded fields and the " +
@@ -454,9 +454,7 @@ func (c comparison) custom(a, b reflect.Value) difference {
 	if isEmpty(a) && isEmpty(b) {
 		return difference{} // With omitempty, an empty slice or map becomes nil.
 	}
-	one, _ := json.Marshal(addressable(a).Addr().Interface())
-	other, _ := json.Marshal(addressable(b).Addr().Interface())
-	if !bytes.Equal(one, other) && !reflect.DeepEqual(a.Interface(), b.Interface()) && !isShuffled(a, one, other) {
+	if !isSameByMethods(a, b) {
 		return lost
 	}
 	if a.Type() == typeOf[big.Float]() && !c.isInAny {
