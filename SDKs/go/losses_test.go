@@ -97,3 +97,25 @@ func TestAFieldBesideATimeThatIsEmbeddedIndirectlyIsRefused(t *testing.T) {
 	// A type with a method of its own decides what its value is.
 	logOfResult(t, notedDay{notedTime{at, "late"}})
 }
+
+type fragileError struct{ status *string }
+
+func (e fragileError) Error() string { return *e.status }
+
+func keepsMessage[E error](t *testing.T, original E) {
+	var failed *Error
+	_, err := runOnce(t, Config{Log: new(journal).log}, func(w *Context) (None, error) {
+		var restored E
+		errors.As(Do(w, "fetch", func(context.Context) error { return original }), &restored)
+		return none, fmt.Errorf("fetch: %w", restored)
+	})
+	equal(t, errors.As(err, &failed), true)
+	equal(t, failed.Failure.Message, "fetch: "+original.Error())
+}
+
+func TestARestoredErrorThatReadsADroppedFieldFailsTheRunWithItsRecordedMessage(t *testing.T) {
+	RegisterError[fragileError]("fragileError")
+	status := "429"
+	keepsMessage(t, &fragileError{&status})
+	keepsMessage(t, fragileError{&status})
+}

@@ -3,7 +3,9 @@ package flotilla
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"reflect"
+	"strings"
 
 	"flotilla.example/flotilla/internal/wire"
 )
@@ -73,6 +75,9 @@ func (r errorReport) withCause(cause recordedError) errorReport {
 // ending revises the report and the flags of the function's final error. An inner scope needs none of this, since it
 // returns the error itself.
 func (e *execution) ending(err error, r errorReport, flags wire.Flags) (errorReport, wire.Flags) {
+	if message := e.withRecordedMessages(err, r.Message); message != r.Message {
+		r.Message, flags = message, 0
+	}
 	if e.endsAsCancelled(err) {
 		if r.Code != ErrCancelled {
 			flags = 0 // An inner scope has described it as a failure.
@@ -99,6 +104,47 @@ func (e *execution) ending(err error, r errorReport, flags wire.Flags) (errorRep
 		flags = 0
 	}
 	return revised, flags
+}
+
+// panicMark is what fmt prints for an Error method that panics.
+const panicMark = "%!v(PANIC="
+
+// withRecordedMessages repairs err's message where the Error method of a restored error has read a dropped field.
+func (e *execution) withRecordedMessages(err error, message string) (repaired string) {
+	if !strings.Contains(message, panicMark) {
+		return message
+	}
+	// A history that has ended with the panic's text must still replay.
+	if old, ok := e.session.failedRuns.Load(e.identity().RunID); ok && old.(Failure).Message == message {
+		return message
+	}
+	repaired = message
+	defer func() { _ = recover() }() // The error's methods may panic.
+	findError(err, func(link error) bool {
+		if text := fmt.Sprint(link); strings.HasPrefix(text, panicMark) {
+			if recorded := e.recordedMessage(link); recorded != "" {
+				repaired = cutEscaped(strings.Replace(repaired, text, recorded, 1), messageSizeMax)
+			}
+		}
+		return false
+	})
+	return repaired
+}
+
+// recordedMessage returns the message of the failure that an error was restored from, or "" if that is uncertain.
+func (e *execution) recordedMessage(restored error) (message string) {
+	isSource := func(cause error) bool {
+		return isSame(cause, restored) || reflect.TypeOf(cause).Kind() != reflect.Pointer && reflect.DeepEqual(cause, restored)
+	}
+	for failed := range e.origins {
+		if own, ok := failed.(*Error); ok && own.Failure != nil && findError(own, isSource) {
+			if message != "" && message != own.Failure.Message {
+				return ""
+			}
+			message = own.Failure.Message
+		}
+	}
+	return message
 }
 
 // originOfCause returns the latest call from whose failure errors.As has taken a part of err, or 0. Only a pointer
