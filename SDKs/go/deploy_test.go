@@ -273,3 +273,25 @@ func TestATimeoutAroundOneBranchDoesNotSwapItsRecordWithThatOfAnother(t *testing
 	next := trip("a", "idle", "a", "b", "c")
 	returns(t, "abc")(next.Attach(deploy(t, Config{}, trip("a", "a", "b", "c"), next), "run").Result(limited(t)))
 }
+
+func TestARollbackPausesBeforeAnotherBranchContinuesAStartedStep(t *testing.T) {
+	var effects journal
+	trip := func(hasPatch bool) *Workflow[None, string] {
+		return simple(func(w *Context) (string, error) {
+			a := branchOf(w, func() error {
+				if hasPatch {
+					_, _ = Patched(w, "fraud")
+					_ = Do(w, "check", func(context.Context) error { return nil })
+				}
+				return Do(w, "book", func(context.Context) error { return errSoldOut }, Retry{Attempts: 1000})
+			})
+			b := branchOf(w, func() error { return Do(w, "book", effects.step("b"), Retry{Attempts: 1000}) })
+			_, _ = word.Receive(w)
+			_, _ = a.Get(w)
+			return "", second(b.Get(w))
+		}).Strict()
+	}
+	node := deploy(t, Config{}, trip(true), trip(false))
+	isPaused(t, node, "took the patch 'fraud'")
+	equal(t, effects.String(), "b")
+}
