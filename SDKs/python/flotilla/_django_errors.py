@@ -24,6 +24,16 @@ def _arguments(error: Any) -> list[Any]:
     return [error.messages[0], error.code, None]
 
 
+def evaluated(item: object) -> object:
+    """Returns the string of a lazy text, and any other value unchanged."""
+    lazy = getattr(sys.modules.get("django.utils.functional"), "Promise", ())
+    # A lazy value has the methods of its result.
+    if issubclass(type(item), lazy) and hasattr(item, "casefold"):
+        with contextlib.suppress(Exception):
+            return str(item)
+    return item
+
+
 def flattened(problem: Any, attributes: dict[str, object]) -> dict[str, object]:
     """Returns the attributes to record. Those of other exceptions are unchanged."""
     if isinstance(problem, _class()):

@@ -396,6 +396,7 @@ def _escaped(item: object) -> object:
 
 def _argument(item: object, place: str) -> object:
     """Returns what is recorded of a positional argument."""
+    item = _django_errors.evaluated(item)
     if isinstance(item, str) or _size(item) <= _VALUE_BYTES_MAX:
         return _escaped(item)
     with contextlib.suppress(Exception):
@@ -427,7 +428,7 @@ def _encodable(
 ) -> dict[str, object]:
     """Drops what has no JSON form, and then cuts or drops the largest attributes until the rest fits."""
     owner = type(problem).__qualname__
-    attributes = {name: _escaped(item) for name, item in attributes.items()}
+    attributes = {name: _escaped(_django_errors.evaluated(item)) for name, item in attributes.items()}
     if isinstance(args := attributes.get("args"), tuple):
         attributes["args"] = [_argument(each, f"{owner}.args[{index}]") for index, each in enumerate(args)]
     sizes = {name: _member_size(name, item) for name, item in attributes.items()}

@@ -52,3 +52,25 @@ async def test_a_registered_validation_error_keeps_its_messages_and_codes(error)
 def test_a_lazy_text_is_refused_with_the_advice_to_evaluate_it():
     with pytest.raises(flotilla.Unencodable, match=r"at label: .*str\(\)"):
         encode({"label": lazystr("Paid")})
+
+
+@flotilla.error
+class SoldOut(Exception):
+    def __init__(self, label):
+        super().__init__(label)
+        self.label = label
+
+
+async def test_a_registered_error_keeps_a_lazy_text():
+    @flotilla.step
+    def reserve() -> None:
+        raise SoldOut(lazystr("Out of stock"))
+
+    @flotilla.workflow
+    async def order():
+        try:
+            await reserve()
+        except SoldOut as caught:
+            return [str(caught), caught.label]
+
+    assert await result_of(order) == ["Out of stock"] * 2
