@@ -192,11 +192,10 @@ def _watch(mapper: Any) -> None:
 
 def _before_change(key: str, event: str, state: Any, *_: object) -> None:
     if step := _step_on(state.session):
-        was_loaded = key in state.dict
+        seen = state.dict.get(key, missing := object())
         step.take_turn()
+        was_replaced = seen is not missing and state.dict.get(key, missing) is not seen
+        # The new value may derive from the one that the last turn has expired or changed.
+        if was_replaced and (event != "set" or getattr(state.obj(), key) != seen):
+            raise WrongState(f"another step has changed {state.class_.__name__}.{key}; load the row in each step")
         step.has_written = True
-        if was_loaded and key not in state.dict:
-            # The last turn has expired the value that SQLAlchemy is about to change or compare with.
-            if event != "set":
-                raise WrongState(_BUSY)
-            state.committed_state[key] = sys.modules["sqlalchemy.orm.base"].NO_VALUE

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import types
 
 import flask
 import pytest
@@ -9,6 +10,7 @@ from flask_sqlalchemy import SQLAlchemy
 from sqlalchemy import NullPool
 
 import flotilla
+from flotilla import _session_turns
 from support import result_of
 
 pytestmark = pytest.mark.flotilla
@@ -226,3 +228,36 @@ async def test_a_step_that_outlives_the_context_can_commit(app):
         await writing
 
     assert await notes_after(app, body) == ["paid"]
+
+
+@pytest.mark.parametrize("expires", [False, True])
+async def test_a_change_is_retried_if_its_value_went_stale_during_the_wait(app, monkeypatch, expires):
+    holds, waits = threading.Event(), threading.Event()
+    monkeypatch.setattr(_session_turns, "_PATIENCE_SECONDS", 0)
+    monkeypatch.setattr(_session_turns, "log", types.SimpleNamespace(warning=lambda *_: waits.set()))
+
+    @flotilla.step
+    def load() -> None:
+        flask.g.note, db.session().expire_on_commit = Note(text="a"), expires
+        db.session.add(flask.g.note)
+        db.session.commit()
+
+    @flotilla.step
+    def first() -> None:
+        note = Note.query.one()
+        holds.set()
+        assert waits.wait(30)
+        note.text += "b"
+        db.session.commit()
+
+    @flotilla.step(retry=flotilla.Retry(2, delay=0.001))
+    def second() -> None:
+        assert holds.wait(30)
+        flask.g.note.text += "c"
+        db.session.commit()
+
+    async def body():
+        await load()
+        await asyncio.gather(first(), second())
+
+    assert await notes_after(app, body) == ["abc"]
