@@ -1,4 +1,4 @@
-"""Async steps that fail with writes in a `scoped_session`, which all code on a thread shares."""
+"""Steps that fail with writes in a session or a connection that outlives them."""
 
 import asyncio
 import contextlib
@@ -116,3 +116,51 @@ async def test_writes_that_are_left_on_another_thread_are_logged(session, caplog
     await fail_after(lambda: asyncio.to_thread(work))
     used[0].close()
     assert (LOGGED in caplog.text) == bool(write)
+
+
+async def run_plain(*bodies):
+    """Runs each function in a `def` step of one run, which has a thread of its own. The last step fails."""
+
+    @flotilla.step
+    def declined(index: int) -> None:
+        bodies[index]()
+        if index == len(bodies) - 1:
+            raise flotilla.Rejected("no funds")
+
+    @flotilla.workflow
+    async def order() -> None:
+        with contextlib.suppress(flotilla.Rejected):
+            for index in range(len(bodies)):
+                await declined(index)
+
+    await result_of(order)
+
+
+@pytest.mark.parametrize("kind", [orm.Session, sqlalchemy.Connection])
+@pytest.mark.parametrize("earlier", [None, "select 1", "insert into notes values ('earlier')"])
+async def test_a_plain_step_is_rolled_back_unless_another_has_written(session, caplog, kind, earlier):
+    @flotilla.step
+    def begin() -> None:
+        shared.execute(sqlalchemy.text(earlier)).close()
+
+    @flotilla.workflow
+    async def prepare() -> None:
+        await begin()
+
+    with kind(session.bind) as shared:
+        if earlier:
+            await result_of(prepare)
+        await run_plain(lambda: shared.execute(sqlalchemy.text("insert into notes values ('new')")))
+        shared.commit()
+    is_mixed = "insert" in str(earlier)
+    assert committed(session) == ({"old", "earlier", "new"} if is_mixed else {"old"})
+    assert (LOGGED in caplog.text) == is_mixed
+
+
+@pytest.mark.parametrize("write", WRITES)
+@pytest.mark.parametrize("writer_fails", [False, True])
+async def test_a_plain_step_rolls_back_only_its_own_writes_on_its_thread(session, write, writer_fails):
+    shared, rows = session(), []
+    bodies = [lambda: rows.extend(shared.query(Note)), lambda: WRITES[write](shared, rows[0]), lambda: None]
+    await run_plain(*bodies[: 2 if writer_fails else 3])
+    assert (committed(session) == {"old"}) == writer_fails
