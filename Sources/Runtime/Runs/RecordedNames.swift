@@ -15,6 +15,8 @@ extension StepKey {
         let box = Mailbox(message.name)
         return StepKey("$left out/\(box?.kind == .signal ? box?.name ?? "" : "$\(message.name)")", message.occurrence)
     }
+
+    package var isRejection: Bool { name.text.hasPrefix("$left out/") }
 }
 
 /// Names of what is recorded from inside a step. The workflow function never asks for these records.

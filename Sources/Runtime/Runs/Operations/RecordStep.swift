@@ -76,6 +76,8 @@ extension WorkflowOperation.RecordStep: ReplicatedOperation {
             // The owner that says it again has the value.
             if run.isArchived(step) { return OperationResult(wasDone: true) }
             guard let owner = run.recordingNode else { preconditionFailure("running run \(run.runID) has no owner") }
+            // A cancellation is backdated only if a message would overtake it.
+            let time = step == .endRequest && !run.hasMessage(after: self.time) ? nil : self.time
             let isInner = run.traps != nil && time == nil && InnerKey.isInner(step)
             let place = isInner ? run.placeWithoutProgress(context) : try run.place(context, earlier: time)
             var record = Run.Step(
@@ -94,5 +96,14 @@ extension WorkflowOperation.RecordStep: ReplicatedOperation {
         let series = CheckpointKey(run: archived.owner, name: StepArchive.series(of: step.name))
         for record in archived.records { state.changes.checkpoints.append(.append(series, record)) }
         return result
+    }
+}
+
+extension Run {
+    fileprivate func hasMessage(after time: Int64?) -> Bool {
+        guard let time else { return false }
+        var found = false
+        messages?.messages.visit { found = found || $1.sentAt > time }
+        return found
     }
 }

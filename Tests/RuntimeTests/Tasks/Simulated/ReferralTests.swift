@@ -82,6 +82,22 @@ struct ReferralTests {
         }
     }
 
+    @Test("the old build does not reject a signal that the new one can decode")
+    func widenedSignal() async throws {
+        let text = WorkflowSignal<String>(Self.note.name)
+        let old = Workflow<Int, Int>("order", version: 1) { try await $1.receive(Self.note) }
+        let new = Workflow<Int, Int>("order", version: 1) { try await $1.receive(text).count }
+        try await withBuilds(old: [old], new: [new]) { simulation in
+            try await start(new, simulation)
+            for id in Self.ids {
+                try await simulation.signal(id, WorkflowSignal<Bool>(text.name), true, from: ("junk", 1))
+            }
+            await simulation.advance(by: .seconds(10))
+            for id in Self.ids { try await simulation.signal(id, text, "plan") }
+            try await expectCompleted(simulation)
+        }
+    }
+
     @Test("a call of an added method reaches the new code, and the calls beside it run once", arguments: [false, true])
     func addedMethod(areNamed: Bool) async throws {
         let newer = Self.counter.on(Self.read) { (count: inout Int, _: Int) in count }

@@ -20,12 +20,12 @@ struct BodyCalls: Sendable {
 
     /// Answers until the task is cancelled.
     /// - Parameter execution: nil for a query, which may only read.
-    func answer(for execution: RunExecution?) async {
+    func answer(for execution: RunExecution?, hasNewerBuild: @Sendable () -> Bool) async {
         await withDiscardingTaskGroup { group in
             var number = 0
             for await call in link.messages {
                 number += 1
-                if let work = take(call, number, execution) { begin(work, number, in: &group) }
+                if let work = take(call, number, execution, hasNewerBuild) { begin(work, number, in: &group) }
             }
             group.cancelAll()
         }
@@ -41,7 +41,8 @@ struct BodyCalls: Sendable {
     private typealias Work = @Sendable () async throws -> BodyNews.Answer
 
     /// - Returns: what is left to do, beside later calls.
-    private func take(_ call: BodyCall, _ number: Int, _ execution: RunExecution?) -> Work? {
+    private func take(_ call: BodyCall, _ number: Int, _ execution: RunExecution?, _ hasNewerBuild: () -> Bool) -> Work?
+    {
         guard end.value == nil else { return nil }
         switch (call, execution) {
         case (.end(let reason), _): end.fulfill(reason)
@@ -53,7 +54,7 @@ struct BodyCalls: Sendable {
             execution.noteFreeze(at: time)
         case (.span(let span), _?): environment.context.spans?.record(span)
         case (.propose(let type, let version, let body), let execution?):
-            propose(Operation(type: type, version: version, body: body.wrappedValue), number, execution)
+            propose(Operation(type: type, version: version, body: body.wrappedValue), number, execution, hasNewerBuild)
         case (.inspect(let part), let execution?):
             execution.inspect(about: part) { run in
                 link.send(.answer(call: number, .init(value: LinkBytes(run.excerpt(about: part), key))))
@@ -92,11 +93,16 @@ struct BodyCalls: Sendable {
         }
     }
 
-    private func propose(_ encoded: Operation, _ number: Int, _ execution: RunExecution) {
+    private func propose(_ encoded: Operation, _ number: Int, _ execution: RunExecution, _ hasNewerBuild: () -> Bool) {
         guard var operation = try? WorkflowOperation(encoded), operation.isAllowed(toBodyOf: key.workflowID.text) else {
             end.fulfill(
                 .otherVersion(
                     "its worker requested operation \(encoded.type), which a workflow function may not request"))
+            return
+        }
+        // A rejection is final, so the newest build decides.
+        if case .recordFailure(let record) = operation, record.step.isRejection, hasNewerBuild() {
+            end.fulfill(.mismatch(reason: "an older build cannot decode a message; resume the run"))
             return
         }
         if case .setCheckpoint(var write) = operation {

@@ -352,7 +352,9 @@ final class LentBody: RemoteExecution {
             peers.send(.terms(terms), on: number, to: worker)
         }
         // Calls arrive on the loop, and proposals go there.
-        await withTaskExecutorPreference(tasks.loopExecutor) { await calls.answer(for: execution) }
+        await withTaskExecutorPreference(tasks.loopExecutor) {
+            await calls.answer(for: execution) { self.hasNewerBuild }
+        }
         if execution?.isTerminated == true { link.send(.terminated) }
         guard !isQuery else { return peers.close(number, to: worker, with: .expired(lease: lease.id)) }
         peers.close(number, to: worker, with: .detached(link: number))
@@ -363,7 +365,7 @@ final class LentBody: RemoteExecution {
     }
 
     private func servePolls(of worker: TaskWorker, _ execution: RunExecution?) async throws {
-        async let _: Void = calls.answer(for: execution)
+        async let _: Void = calls.answer(for: execution) { self.hasNewerBuild }
         try await link.untilSilent()
         environment.logger.log(.warning, "worker \(worker.name) was lost while it executed run \(key)")
         // Its last poll may still wait, and would be given this run again.

@@ -153,7 +153,8 @@ extension RunExecution {
         state.withLock { state in
             // Unchanged code also cancels waits that were too young to be recorded.
             let end = isRunCancelled || state.scheduler.position.isAdded(call) ? .max : state.scheduler.waitedUntil
-            state.unclaimed.noteInterruption(at: position, until: end, isAccepted: isAccepted)
+            state.unclaimed.noteInterruption(
+                at: position, until: end, isAccepted: isAccepted, isRunCancelled: isRunCancelled)
         }
         guard !isCancelled, !isOver else { return }
         // The timer of a timeout that the run had left in time fires as soon as an added call waits inside it.
@@ -184,7 +185,7 @@ extension RunExecution {
         try checkCompensation("ends as cancelled", accepting: "ends the run without the remaining undo steps")
         guard let step = state.withLock({ $0.unclaimed.firstUnreached }) else { return }
         throw pause(
-            "the run was cancelled at a call that this code has added before the recorded step \(step.key)",
+            "the run was cancelled at a call that this code has added before the recorded \(step.kind) \(step.key)",
             accepting: "ends the run without undoing the steps from there on")
     }
 

@@ -46,6 +46,8 @@ struct UnclaimedRecords {
 
     /// From each unrecorded call to its cancellation. If a deploy has added it, the code has skipped the steps in between.
     private var interruptions: [(start: Int64, end: Int64)] = []
+    /// The position of the first such call that the run's cancellation has ended.
+    private var cancelledAt: Int64?
     /// The first error that a branch has thrown by itself, and its position.
     private var failedBranch: (error: String, position: Int64)?
     /// The latest such error, until the function claims another record.
@@ -301,7 +303,8 @@ struct UnclaimedRecords {
     }
 
     /// - Parameter isAccepted: an operator has accepted the history after the cancellation.
-    mutating func noteInterruption(at position: Int64, until end: Int64, isAccepted: Bool) {
+    mutating func noteInterruption(at position: Int64, until end: Int64, isAccepted: Bool, isRunCancelled: Bool) {
+        if isRunCancelled { cancelledAt = min(cancelledAt ?? .max, position) }
         interruptions.append((position, end))
         guard !isAccepted else { return }
         for (record, time) in exempt where time > position && record.kind == .step {
@@ -309,12 +312,18 @@ struct UnclaimedRecords {
         }
     }
 
-    /// The earliest step that the cancellation of an added call has kept the function from reaching.
+    /// The earliest step that the cancellation of an added call has kept the function from reaching. In a cancelled run a
+    /// wait counts too, because the code before it may register an undo step.
     var firstUnreached: RecordKey? {
         guard !interruptions.isEmpty else { return nil }
-        return Self.earliest(
+        let step = Self.earliest(
             of: steps(after: .min).filter { record, time in
                 !record.key.isPatchMarker && interruptions.contains { $0.start < time && time <= $0.end }
+            })
+        guard step == nil, let cancelledAt else { return step }
+        return Self.earliest(
+            of: times.merging(passed) { time, _ in time }.filter {
+                ($0.key.kind == .receipt || $0.key.kind == .sleep) && cancelledAt < $0.value
             })
     }
 

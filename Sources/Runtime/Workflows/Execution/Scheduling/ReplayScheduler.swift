@@ -44,6 +44,7 @@ struct ReplayScheduler {
     var cancellation: CancellationState
     /// A message after this time must not overtake the cancellation that was requested before this execution.
     var lateMessagesAfter: Int64?
+    private let endOfHistory: Int64
     /// The cancellation is being recorded before such a message.
     private var isBackdating = false
     /// No call starts, because the execution is a dry run.
@@ -78,6 +79,7 @@ struct ReplayScheduler {
             return max(request.requestedAt, doubtfulUntil, recorded.startedAt, recorded.replayBaseline &+ 1)
         }
         semantics = recorded.semantics
+        endOfHistory = recorded.lastPlace
     }
 }
 
@@ -481,11 +483,20 @@ extension ReplayScheduler {
             guard let (number, key) = untakenChildren.first else { return .none }
             return begin(key, number)
         }
-        if cancellation.isRequested, let action = recordCancellation() { return action }
+        if cancellation.isRequested, case let time = timeBeforeNewMessages, let action = recordCancellation(at: time) {
+            isBackdating = time != nil && cancellation.isBeingRecorded
+            return action
+        }
         guard !cancellation.isBeingRecorded, let (number, key) = isContinuing ? nextCleanup : nextToStart,
             !undoStarts.delays(number), !isShuttingDown || calls[key]?.kind != .step
         else { return .none }
         return begin(key, number)
+    }
+
+    /// A message may be committed while an old cancellation is being recorded. The record then gets this time.
+    private var timeBeforeNewMessages: Int64? {
+        guard let lateMessagesAfter, calls.members.contains(where: { $0.key.kind == .receipt }) else { return nil }
+        return max(lateMessagesAfter, deliveredUntil, endOfHistory) &+ 1
     }
 
     /// Whether all that can be delivered are messages that came after the cancellation, and that no execution has received.

@@ -105,6 +105,21 @@ import Testing
         }
     }
 
+    @Test("a message that arrives while the cancellation is being recorded does not overtake it", arguments: 0..<8)
+    func duringRecord(delay: Int) async throws {
+        try await play([Semantics.workflow { _ = try await $0.receive(Semantics.proceed) }]) { simulation in
+            try await simulation.control("run", .pause)
+            try await simulation.control("run", .cancel)
+            await simulation.advance(by: .seconds(5))
+            async let resumed: Void = { _ = try await simulation.control("run", .resume) }()
+            await simulation.advance(by: .microseconds(50 << delay))
+            // The run may have ended by now.
+            _ = try? await simulation.signal("run", Semantics.proceed, 1)
+            try await resumed
+            #expect(try await simulation.status() == .cancelled)
+        }
+    }
+
     @Test("an overdue timer lets the step for a timely message finish", arguments: [false, true], [false, true])
     func timelyStep(continues: Bool, isStrict: Bool) async throws {
         @Sendable func handle(_ context: WorkflowContext) async throws {

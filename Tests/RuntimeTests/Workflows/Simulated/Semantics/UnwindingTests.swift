@@ -259,4 +259,30 @@ import Testing
             #expect(try await simulation.status(after: 110) == .failed)
         }
     }
+
+    @Test(
+        "a cancellation at an added step does not skip the undo before a wait", arguments: [false, true], [false, true])
+    func cancelledBeforeWait(sleeps: Bool, isStrict: Bool) async throws {
+        @Sendable func code(audits: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await context.compensating { scope in
+                    try await world.step("pay", context)
+                    if audits { try await world.step("audit", context) }
+                    scope.undo("refund") { _ in world.add("refund") }
+                    if sleeps { try await context.sleep(for: .seconds(100)) }
+                    _ = try await context.receive(Semantics.proceed)
+                }
+            }
+            return [isStrict ? workflow.strict() : workflow]
+        }
+        try await play(code(audits: false)) { simulation in
+            try await simulation.control("run", .pause)
+            try await simulation.control("run", .cancel)
+            try await deploy(code(audits: true), simulation)
+            try #require(try await simulation.status() == .paused)
+            try await deploy(code(audits: false), simulation)
+            #expect(try await simulation.status() == .cancelled)
+        }
+        #expect(world.effects == ["pay", "refund"])
+    }
 }
