@@ -18,6 +18,7 @@ from . import _converters, _field_sets, _pydantic
 from ._decoding import convert, decoder, is_record, parse
 from ._encoding import encode, encoder, members_of, warn
 from ._equal_values import LOST, SCALARS, Visits, are_same_builtins, lost_behaviour, retyped
+from ._unknown_keys import unknown_keys
 from .errors import Unencodable
 
 _PLAIN = SCALARS | {dict, list}
@@ -159,6 +160,8 @@ class Codec:
             if new is LOST:
                 yield _Change(path, "it is not a field", True, is_equal=is_equal)
                 continue
+            if not self._has_warned and (key := next(unknown_keys(item, new), None)):
+                yield _Change(path + key, "no field takes that key", True, is_equal=is_equal)
             kind, other = generic_of(type(item)), generic_of(type(new))
             if kind is other and (loss := lost_behaviour(item, new)):
                 # Logged apart, so that it does not hide a graver change.
