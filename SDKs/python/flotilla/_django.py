@@ -7,6 +7,8 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from ._encoding import log
+
 #: These call receivers and `on_commit` callbacks. They take a step for a plain function, and would drop a coroutine.
 CALLERS = ("django.dispatch.dispatcher", "django.db.backends.base.base")
 
@@ -45,7 +47,11 @@ def _call(function: Callable[[], Any]) -> Any:
     try:
         return function()
     finally:
-        database.close_old_connections()
+        # The step has had its effect, so its outcome must stand.
+        try:
+            database.close_old_connections()
+        except Exception:
+            log.exception("Django could not close its connections after a step")
 
 
 async def _await(function: Callable[[], Any]) -> Any:

@@ -1,6 +1,7 @@
 """Django's own values and errors."""
 
 from decimal import Decimal
+from unittest.mock import Mock
 
 import pytest
 from django.core.exceptions import ValidationError
@@ -74,3 +75,21 @@ async def test_a_registered_error_keeps_a_lazy_text():
             return [str(caught), caught.label]
 
     assert await result_of(order) == ["Out of stock"] * 2
+
+
+async def test_a_step_keeps_its_result_if_its_connection_fails_to_close(monkeypatch, caplog):
+    pytest.importorskip("django.db")
+    database = Mock()
+    monkeypatch.setattr(flotilla._django, "_database", lambda: database)
+
+    @flotilla.step
+    def charge() -> int:
+        database.close_old_connections.side_effect = OSError("cannot close")
+        return 7
+
+    @flotilla.workflow
+    async def pay() -> int:
+        return await charge()
+
+    assert await result_of(pay) == 7
+    assert "cannot close" in caplog.text
