@@ -100,6 +100,8 @@ final class RoundTrip {
             "an empty value becomes null; write it with @JsonInclude(ALWAYS), or give it an empty default");
     private static final Difference FILLED = new Difference(Severity.IGNORED, "",
             "null becomes a default; give it a getter and a setter, remove the default, or mark a cache as transient");
+    private static final Difference FALLBACK = new Difference(Severity.IGNORED, "",
+            "null becomes its getter's fallback or a default; apply that in a method which Jackson does not write");
     private static final Difference READ_ONLY = new Difference(Severity.CHANGED, "",
             "it is read-only; let Jackson set it, or mark its field as transient");
 
@@ -486,6 +488,7 @@ final class RoundTrip {
         boolean hasLostNull = false;
         boolean asksEquals = bean.needsEquals;
         String ignored = null;
+        Difference fallback = Difference.NONE;
         for (Member member : bean.members) {
             Object one;
             Object other;
@@ -500,8 +503,11 @@ final class RoundTrip {
             asksEquals = asksEquals && !isUnequal(one, other);
             Difference found = compare(one, other, seen);
             if (found == Difference.NONE || found == EMPTIED && !member.isWritten) continue;
-            // The getters below decide this.
-            if (found == FILLED && member.isWritten) continue;
+            // A null may mean the same as its fallback, so it is refused only if a getter below shows the change.
+            if (found == FILLED && member.isWritten) {
+                fallback = fallback.orWorse(FALLBACK, "." + member.field.getName());
+                continue;
+            }
             if (!found.exceeds(Severity.IGNORED)) {
                 worst = worst.orWorse(found, "." + member.field.getName());
                 continue;
@@ -532,6 +538,7 @@ final class RoundTrip {
                 worst = worst.orWorse(READ_ONLY, "." + getter.name);
             }
         }
+        worst = worst.orWorse(fallback, "");
         return asksEquals && isUnequal(a, b) ? worst.orWorse(unexplained(a, b, bean), "") : worst;
     }
 

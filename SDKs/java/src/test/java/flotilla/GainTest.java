@@ -28,6 +28,17 @@ class GainTest {
         private double rate;
         @JsonIgnore
         private int level;
+        private Integer limit = 1;
+        private List<String> tags = List.of();
+
+        public Integer getLimit() {
+            return limit == null ? 0 : limit;
+        }
+
+        public List<String> getTags() {
+            if (tags == null) tags = new ArrayList<>();
+            return tags;
+        }
 
         public Map<String, Integer> getCoupons() {
             return byCode;
@@ -85,6 +96,26 @@ class GainTest {
     @Test
     void aHiddenNullThatBecomesItsDefaultIsLogged() {
         assertContains("at .gift: null becomes a default", logOf(account -> account.gift = null));
+    }
+
+    @Test
+    void aNullThatAGetterReplacesIsLoggedUnlessTheGetterStoresItsResult() {
+        assertContains("at .limit: null becomes its getter's fallback", logOf(account -> account.limit = null));
+        assertEquals("", logOf(account -> account.tags = null));
+    }
+
+    @Test
+    void aNullThatARecordAccessorReplacesIsLogged() {
+        record Address(String billing, String shipping) {
+            @Override
+            public String shipping() {
+                return shipping == null ? billing : shipping;
+            }
+        }
+        try (var lines = new Fixtures.Lines()) {
+            new Values(new JacksonCodec()).input(new Address("home", null), TypeRef.of(Address.class), "ship");
+            assertContains("at .shipping: null becomes its getter's fallback", lines.all.toString());
+        }
     }
 
     @Test
