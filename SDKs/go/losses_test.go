@@ -119,3 +119,54 @@ func TestARestoredErrorThatReadsADroppedFieldFailsTheRunWithItsRecordedMessage(t
 	keepsMessage(t, &fragileError{&status})
 	keepsMessage(t, fragileError{&status})
 }
+
+type fee struct {
+	Cents    int
+	Currency string
+}
+
+func (f fee) IsZero() bool { return f.Cents == 0 }
+
+func TestAValueThatOmitzeroDropsIsRefusedOrLogged(t *testing.T) {
+	type bill struct {
+		Fee fee       `json:",omitzero"`
+		Tip *fee      `json:",omitzero"`
+		At  time.Time `json:",omitzero"`
+	}
+	equal(t, strings.Contains(logOfResult(t, []bill{{}, {Fee: fee{1, "EUR"}}}), "come back equal"), false)
+	free := bill{Fee: fee{0, "EUR"}}
+	if data, _ := json.Marshal(free); string(data) != "{}" {
+		// Go ignores the option before 1.24.
+		returns(t, free)(runOnce(t, Config{}, func(w *Context) (bill, error) { return Step(w, "read", constant(free)) }))
+		return
+	}
+	refusesResult(t, []bill{free}, "at [0].Fee: omitzero")
+	refusesResult(t, map[string]any{"a": free}, ".Fee: omitzero")
+	refusesResult(t, bill{Tip: &free.Fee}, "at .Tip: omitzero")
+	equal(t, strings.Count(logOfResult(t, bill{Tip: &fee{}}), "at .Tip: omitzero"), 1)
+}
+
+type rowFault struct {
+	Row int
+	Err error
+}
+
+func (rowFault) Error() string   { return "bad row" }
+func (e rowFault) Unwrap() error { return e.Err }
+
+func TestASecondErrorOfOneTypeIsLoggedIfItIsDropped(t *testing.T) {
+	RegisterError[rowFault]("rowFault")
+	count := func(one, other error) int {
+		log := new(journal)
+		_, err := runOnce(t, Config{Log: log.log}, func(w *Context) (None, error) {
+			return none, &joined{Do(w, "one", failing(one)), Do(w, "other", failing(other))}
+		})
+		equal(t, errors.As(err, new(rowFault)), true)
+		return strings.Count(log.String(), "several errors 'rowFault'")
+	}
+	one, other, plain := rowFault{Row: 1}, rowFault{Row: 2}, errors.New("plain")
+	equal(t, count(&joined{one, one}, plain), 0)
+	equal(t, count(rowFault{3, one}, plain), 0)
+	equal(t, count(&joined{one, other}, plain), 1)
+	equal(t, count(one, other), 1)
+}

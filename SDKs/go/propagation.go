@@ -48,11 +48,11 @@ func foreignCauses(err error) (foreign []recordedError) {
 func (s *session) causeOf(err error) (cause recordedError, isNew bool) {
 	defer func() { _ = recover() }() // The error's methods may panic.
 	now, warnings := recordChain(err, foreignCauses(err)...)
-	if failures := failuresIn(err); len(failures) > 0 && failures[0].Cause != nil && now.isRecordOf(failures[0]) {
-		return failures[0].records()[0], false
-	}
 	for _, warning := range warnings {
 		s.warnOnce(warning, warning)
+	}
+	if failures := failuresIn(err); len(failures) > 0 && failures[0].Cause != nil && now.isRecordOf(failures[0]) {
+		return failures[0].records()[0], false
 	}
 	return now, now.Type != ""
 }

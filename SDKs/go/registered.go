@@ -284,8 +284,42 @@ func recordChain(err error, more ...recordedError) (outer recordedError, warning
 		for _, d := range entries[i].compare(links[i], recorded.Value, sizeMax) {
 			warnings = append(warnings, d.describe("the error '"+recorded.Type+"'"))
 		}
+		if entries[i].losesRepeat(err, outer) {
+			warnings = append(warnings, "a chain has several errors '"+recorded.Type+"', and not all are recorded; "+
+				"put them into an exported []error field of a registered error")
+		}
 	}
 	return outer, warnings
+}
+
+// losesRepeat reports whether a chain has a further error of this type that its record lacks.
+func (r registeredError) losesRepeat(err error, outer recordedError) bool {
+	defer func() { _ = recover() }() // The user's methods may panic.
+	all := r.findAll(err)
+	if r.sentinel != nil || len(all) < 2 {
+		return false
+	}
+	copies, _ := restoreChain(outer.withInner())
+	kept := map[string]bool{}
+	for _, link := range append(r.findAll(&wrappedError{inner: copies}), all[0]) {
+		kept[string(r.record(link, nil, causeSizeMax))] = true
+	}
+	for _, link := range all[1:] {
+		if !kept[string(r.record(link, nil, causeSizeMax))] {
+			return true
+		}
+	}
+	return false
+}
+
+func (r registeredError) findAll(err error) (found []error) {
+	findError(err, func(link error) bool {
+		if r.matches(link) {
+			found = append(found, link)
+		}
+		return false
+	})
+	return found
 }
 
 // mistakenFor returns the name of a sentinel that the recorded copy of an error would match, and the error does not.
@@ -555,7 +589,7 @@ func timeoutsOf(fields []errorField) map[string]bool {
 // alone returns a value whose JSON has only this field.
 func (f errorField) alone() any {
 	options := f.Tag.Get("json") + ","
-	if strings.Contains(options, ",omitempty,") && f.value.Kind() == reflect.Slice && f.value.IsNil() {
+	if strings.Contains(options, ",omit") && f.value.Kind() == reflect.Slice && f.value.IsNil() {
 		return object{} // A json.RawMessage would keep a null.
 	}
 	if !strings.Contains(options, ",string,") {

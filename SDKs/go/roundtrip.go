@@ -138,7 +138,7 @@ func encodeOnBehalf[T any](s *session, value T, given any, subject string) ([]by
 	if err == nil {
 		s.warnOfEmptyLiteral(given, subject)
 	}
-	if err != nil || shapeOf(t).isPlain && !hasReplacement(data) {
+	if err != nil || !shapeOf(t).needsComparing() && !hasReplacement(data) {
 		return data, difference{}, err
 	}
 	copied := value
@@ -284,7 +284,7 @@ const ifForeign = "; if you cannot change the type, copy what you need into a ty
 
 var roundedDecimal = difference{unreadable, "", "a float64 cannot hold its digits; declare json.Number instead of any"}
 
-var defaulted = difference{replaced, "", "nil becomes a default; remove omitempty or the default"}
+var defaulted = difference{replaced, "", "nil becomes a default; remove omitzero, omitempty or the default"}
 
 func (c comparison) values(a, b reflect.Value) difference {
 	c.isInMethod = c.isInMethod || shapeOf(a.Type()).hasMethod
@@ -326,7 +326,7 @@ func (c comparison) values(a, b reflect.Value) difference {
 		}
 		// An array keeps its length even if JSON lacks it.
 		isTrusted := !c.isInMethod && kind != reflect.Array
-		if !c.checksText && shapeOf(a.Type()).isPlain && (isTrusted || reflect.DeepEqual(a.Interface(), b.Interface())) {
+		if !c.checksText && !shapeOf(a.Type()).needsComparing() && (isTrusted || reflect.DeepEqual(a.Interface(), b.Interface())) {
 			return difference{}
 		}
 		if kind == reflect.Map {
@@ -410,6 +410,9 @@ func (c comparison) fields(a, b reflect.Value, counts func(reflect.StructField) 
 		case isLeftOut(t, field) || !counts(field):
 		case isEncoded(field):
 			d = c.values(a.Field(i), b.Field(i))
+			if d.severity != unchanged && asksIsZero(field) && b.Field(i).IsZero() && claimsZero(a.Field(i)) {
+				d = difference{d.severity, "", "omitzero leaves it out, because its IsZero method returns true; remove omitzero"}
+			}
 		case !isEmpty(a.Field(i)) && isEmpty(b.Field(i)):
 			d = difference{changed, "", "JSON has no unexported fields; export it, tag it with `json:\"-\"`, or " +
 				"give " + t.String() + " MarshalJSON and UnmarshalJSON methods" + ifForeign}
@@ -422,6 +425,11 @@ func (c comparison) fields(a, b reflect.Value, counts func(reflect.StructField) 
 		}
 	}
 	return worst
+}
+
+func claimsZero(v reflect.Value) bool {
+	v = reflect.Indirect(v)
+	return v.IsValid() && v.CanInterface() && addressable(v).Addr().Interface().(interface{ IsZero() bool }).IsZero()
 }
 
 // isSameField compares an unexported field, which reflection hands out only through its address.
@@ -544,7 +552,7 @@ func (c comparison) dynamic(a, b reflect.Value) difference {
 			return difference{unreadable, "", "a float64 cannot hold this integer; declare its type instead of any"}
 		}
 	}
-	if c.checksText || !shapeOf(a.Type()).isPlain {
+	if c.checksText || shapeOf(a.Type()).needsComparing() {
 		data, _ := json.Marshal(a.Interface()) // It has been encoded before.
 		c.isInAny = true
 		if d := c.roundTrip(a, data); d.severity == changed {

@@ -11,8 +11,10 @@ import (
 
 // shape is what a type alone says about how its values pass through encoding/json.
 type shape struct {
-	// isPlain says that every value comes back equal, if its strings are valid UTF-8.
+	// isPlain says that every value comes back equal, if its strings are valid UTF-8 and asksIsZero is false.
 	isPlain bool
+	// asksIsZero says that an IsZero method decides whether a field is written.
+	asksIsZero bool
 	// isCustom says that the type has methods to encode and to decode itself.
 	isCustom bool
 	hasAny   bool
@@ -90,10 +92,19 @@ func (s *shape) inspect(t reflect.Type, seen map[reflect.Type]bool) {
 				// Fields of one name hide each other.
 				s.isPlain = s.isPlain && !field.Anonymous && !names[memberName(field)]
 				names[memberName(field)] = true
+				s.asksIsZero = s.asksIsZero || asksIsZero(field)
 				s.inspect(field.Type, seen)
 			}
 		}
 	}
+}
+
+func (s *shape) needsComparing() bool { return !s.isPlain || s.asksIsZero }
+
+// asksIsZero reports whether Go 1.24 and later may omit a field that has data. A zero time.Time has none.
+func asksIsZero(field reflect.StructField) bool {
+	return strings.Contains(field.Tag.Get("json"), ",omitzero") && field.Type != typeOf[time.Time]() &&
+		reflect.PointerTo(pointee(field.Type)).Implements(typeOf[interface{ IsZero() bool }]())
 }
 
 func pointee(t reflect.Type) reflect.Type {
