@@ -307,8 +307,7 @@ struct UnclaimedRecords {
         if isRunCancelled { cancelledAt = min(cancelledAt ?? .max, position) }
         interruptions.append((position, end))
         guard !isAccepted else { return }
-        for (record, time) in exempt where time > position {
-            guard record.kind == .step || isRunCancelled && [.receipt, .sleep].contains(record.kind) else { continue }
+        for (record, time) in exempt where time > position && record.kind == .step {
             (exempt[record], times[record]) = (nil, time)
         }
     }
