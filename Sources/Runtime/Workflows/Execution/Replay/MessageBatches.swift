@@ -79,6 +79,8 @@ extension RunExecution {
 
     /// A step that has moved behind a wait looks like the next call of a loop that skips an earlier iteration.
     func checkPostponed(_ step: RecordKey, recordedAt time: Int64) throws {
+        // Under a lower concurrency, the items of a map wait for each other.
+        guard BranchScope.current.prefix.isEmpty else { return }
         let overtaken = ReplayMarker(.overtaken, step)
         let isPostponed = state.withLock { state in
             let position = state.scheduler.position
