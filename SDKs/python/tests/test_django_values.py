@@ -56,7 +56,7 @@ def test_a_lazy_text_is_refused_with_the_advice_to_evaluate_it():
 
 
 @flotilla.error
-class SoldOut(Exception):
+class LazyRefusal(Exception):
     def __init__(self, label):
         super().__init__(label)
         self.label = label
@@ -65,13 +65,13 @@ class SoldOut(Exception):
 async def test_a_registered_error_keeps_a_lazy_text():
     @flotilla.step
     def reserve() -> None:
-        raise SoldOut(lazystr("Out of stock"))
+        raise LazyRefusal(lazystr("Out of stock"))
 
     @flotilla.workflow
     async def order():
         try:
             await reserve()
-        except SoldOut as caught:
+        except LazyRefusal as caught:
             return [str(caught), caught.label]
 
     assert await result_of(order) == ["Out of stock"] * 2

@@ -727,25 +727,25 @@ async def test_an_error_has_a_repr_without_the_attribute_that_its_own_needs():
 async def test_a_frozen_error_passes_through_a_context_manager():
     @flotilla.error
     @dataclass(frozen=True)
-    class SoldOut(Exception):
+    class FrozenRefusal(Exception):
         item: str
 
     @flotilla.step
     def reserve() -> None:
         with flotilla.allow_io():
-            raise SoldOut("tea")
+            raise FrozenRefusal("tea")
 
     @flotilla.workflow
     async def order() -> str:
         try:
             async with flotilla.timeout(600):
                 await reserve()
-        except SoldOut as error:
+        except FrozenRefusal as error:
             return error.item
 
     assert await result_of(order) == "tea"
     with pytest.raises(AttributeError):
-        SoldOut("tea").item = "coffee"
+        FrozenRefusal("tea").item = "coffee"
 
 
 @pytest.mark.parametrize("message", ["order 41235 is declined", "." * 20_000 + "123"], ids=["by chance", "cut off"])
