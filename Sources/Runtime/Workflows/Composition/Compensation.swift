@@ -15,6 +15,8 @@ public final class CompensationScope: Sendable {
         var follows: ByteText?
         /// See `UndoPosition`.
         var rank: UInt64 = 0
+        /// Its arguments only name the item or the keyed step that it belongs to.
+        var isClosure = true
         var body: @Sendable (StepContext) async throws -> Void
     }
 
@@ -82,8 +84,12 @@ public final class CompensationScope: Sendable {
         in branch: BranchScope?,
         _ body: @escaping @Sendable (StepContext) async throws -> Void
     ) {
+        let isClosure = arguments == nil
         let arguments = arguments ?? branch.flatMap(self.arguments(ofUndoIn:))
-        add(Undo(name: name, key: key, policy: retry, runs: runs, arguments: arguments, body: body))
+        add(
+            Undo(
+                name: name, key: key, policy: retry, runs: runs, arguments: arguments, isClosure: isClosure, body: body)
+        )
     }
 
     /// Drops the undo steps of this scope and of those around it, because their work has succeeded.
@@ -182,7 +188,7 @@ extension WorkflowContext {
         -> [any Error]
     {
         var failures: [any Error] = []
-        for undo in undos {
+        for undo in inRecordedOrder(undos) {
             // The check for removed steps waits for the end of the history, which may lie among the undo steps.
             let isUnchecked = execution.enclosingStep == nil && execution.followsRelease4 && execution.hasRecordAhead
             do {
@@ -195,6 +201,23 @@ extension WorkflowContext {
             if isUnchecked { try execution.checkUndoSteps(since: start, after: cause) }
         }
         return failures
+    }
+
+    /// A loop over a set registers its undo steps in another order in each replay. Those that have begun go first, or
+    /// another one would continue an interrupted one with its idempotency key.
+    private func inRecordedOrder(_ undos: [CompensationScope.Undo]) -> [CompensationScope.Undo] {
+        guard execution.enclosingStep == nil, execution.recorded.replayBaseline == .min else { return undos }
+        var ordered = undos
+        let movable = undos.indices.filter { undos[$0].isClosure && undos[$0].key == nil && undos[$0].arguments != nil }
+        for (name, slots) in Dictionary(grouping: movable, by: { undos[$0].name }) {
+            guard Set(slots.map { undos[$0].arguments }).count == slots.count else { continue }
+            let times = slots.map { execution.time(ofUndo: BranchScope.name(name), undos[$0].arguments ?? []) }
+            for (slot, source) in zip(slots, zip(times, slots).sorted { $0 < $1 }) {
+                ordered[slot] = undos[source.1]
+                ordered[slot].rank = undos[slot].rank
+            }
+        }
+        return ordered
     }
 
     private func run(_ undo: CompensationScope.Undo, after cause: any Error) async throws {

@@ -146,7 +146,13 @@ extension RunExecution {
             }
             waitForChild(record, since: position)
             // An overdue timeout would fire during a worker's round trip.
-            if recorded.relations?.children[child]?.end != nil { look(recorded) } else { inspect(about: child, look) }
+            guard recorded.relations?.children[child]?.end == nil else { return look(recorded) }
+            let isUrgent = state.withLock { $0.mayHaveNewChildEnd && $0.scheduler.hasOverdueWait }
+            if isUrgent { holdDeliveries() }
+            inspect(about: child) { [self] run in
+                look(run)
+                if isUrgent { releaseDeliveries() }
+            }
         }
         switch reply {
         case .outcome(.value(let end)):

@@ -16,7 +16,7 @@ extension RunExecution {
     ) {
         let isOverdue = deadline.map { $0 <= environment.loop.wallNow.nanoseconds } ?? false
         let isFirst = state.withLock {
-            if isOverdue, $0.scheduler.hasCallsToStart { $0.alarm.isHeld = true }
+            if isOverdue, $0.scheduler.isCatchingUp { $0.alarm.isHeld = true }
             $0.alarm.wasSet = $0.alarm.wasSet || deadline != nil
             return $0.scheduler.wait(record, until: deadline, isToBeAnnounced: isToBeAnnounced, due: due)
         }
@@ -27,7 +27,7 @@ extension RunExecution {
     func releaseAlarm() {
         guard
             state.withLock({
-                $0.alarm.isHeld && !$0.scheduler.hasCallsToStart && exchange(&$0.alarm.isHeld, with: false)
+                $0.alarm.isHeld && !$0.scheduler.isCatchingUp && exchange(&$0.alarm.isHeld, with: false)
             })
         else { return }
         environment.loop.execute { [weak self] in self?.setAlarm() }

@@ -103,6 +103,15 @@ extension RunExecution {
             accepting: "matches them by position, so one may be skipped or repeated")
     }
 
+    /// The time of an undo step's unclaimed record, or `.max`.
+    func time(ofUndo name: String, _ arguments: [UInt8]) -> Int64 {
+        state.withLock { state in
+            let call = Fingerprint.of(name, arguments: arguments, salt: state.matcher.salt ?? [], isUndo: true)
+            guard let record = state.matcher.first(call) else { return .max }
+            return state.matcher.unclaimed[record]?.time ?? .max
+        }
+    }
+
     /// Returns the awakeable with whose token a call is recorded, if the call now has another one of that name.
     private func swappedAwakeable(in arguments: [UInt8], of name: String, _ call: UInt64) -> StepKey? {
         guard state.withLock({ !$0.matcher.unclaimed.isEmpty && !$0.matcher.hasUnclaimedRecord(of: call) }), !isAccepted

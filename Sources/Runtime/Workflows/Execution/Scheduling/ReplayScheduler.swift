@@ -299,6 +299,14 @@ extension ReplayScheduler {
 
     var hasCallsToStart: Bool { nextToStart.map { $0.value.key != .continuation } ?? false }
 
+    var hasOverdueWait: Bool { overdue.first != nil }
+
+    /// Whether an overdue deadline has to wait, because a child may have ended before it.
+    var isCatchingUp: Bool {
+        hasCallsToStart
+            || hasOverdueWait && (openReads > 0 || expected.contains { ChildKey.isEnd($0.key) && calls.contains($0) })
+    }
+
     /// An expired timeout fires before a new step starts, which it might otherwise abort halfway.
     private var nextToStart: (key: UInt64, value: RecordKey)? {
         guard expiredTimeouts > 0 else { return new.first }

@@ -73,6 +73,24 @@ import Testing
         #expect(world.effects == ["expired"])
     }
 
+    @Test("children that have ended in time win against an overdue timeout")
+    func timelyChildren() async throws {
+        let child = Semantics.workflow("child") { try await $0.sleep(for: .seconds(5)) }
+        let parent = Semantics.workflow { context in
+            try await context.withTimeout(.seconds(10)) {
+                let first = try await context.child(child, id: "a")
+                let second = try await context.child(child, id: "b")
+                for started in [first, second] { _ = try await started.result() }
+            }
+        }
+        try await play([parent, child]) { simulation in
+            try await simulation.control("run", .pause)
+            await simulation.advance(by: .seconds(20))
+            try await simulation.control("run", .resume)
+            #expect(try await simulation.status() == .completed)
+        }
+    }
+
     @Test("a late completion loses against the wait's limit if its awakeable has a longer one")
     func awakeable() async throws {
         let token = Lock("")

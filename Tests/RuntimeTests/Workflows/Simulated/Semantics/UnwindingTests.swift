@@ -285,4 +285,28 @@ import Testing
         }
         #expect(world.effects == ["pay", "refund"])
     }
+
+    @Test("an interrupted undo step keeps its idempotency key if its loop has another order")
+    func reorderedUndo() async throws {
+        @Sendable func code(_ items: String...) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                try await context.compensating { scope in
+                    for item in items {
+                        _ = try await context.step("book", key: item) { _ in 0 }
+                        scope.undo("refund") { step in
+                            if item == "b" { try await step.clock.sleep(for: .seconds(60)) }
+                            world.add("\(item) \(step.idempotencyKey.suffix(1))")
+                        }
+                    }
+                    throw Bug()
+                }
+            }
+            return [workflow]
+        }
+        try await play(code("a", "b", "c")) { simulation in
+            try await deploy(code("c", "b", "a"), simulation)
+            #expect(try await simulation.status(after: 100) == .failed)
+        }
+        #expect(world.effects == ["c 0", "b 1", "a 2"])
+    }
 }
