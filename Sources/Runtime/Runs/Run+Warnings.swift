@@ -71,7 +71,10 @@ extension Run {
         if status == .cancelled || status == .failed && retryPlan?.isCompensated == true, isBaselineOfOperator {
             general.append("a difference in its code was accepted, so recorded steps may not have been undone")
         }
-        if formerCancellationAt != 0, cancellation == nil, type.name.utf8.first != UInt8(ascii: "$") {
+        // A parent's retry also gives a cancelled child another execution.
+        if formerCancellationAt != 0, cancellation == nil, relations?.parent == nil,
+            type.name.utf8.first != UInt8(ascii: "$")
+        {
             general.append(Self.droppedCancellationWarning)
         }
         let all =

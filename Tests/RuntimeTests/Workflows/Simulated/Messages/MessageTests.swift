@@ -115,7 +115,7 @@ struct MessageTests {
             let (first, second) = try await pair(cluster, [workflow])
             _ = try await second.engine.start(workflow, id: "a", input: 0)
             try await second.engine.control("a", .cancel)
-            try await second.until { $0.run("a")?.steps.count == 1 }
+            try await second.until { $0.run("a")?.steps[.endRequest] != nil }
             first.die()
             try await signal(second.engine, "a", "go", 1)
             try await cluster.lose(first, noticedBy: second)
