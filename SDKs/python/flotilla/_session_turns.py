@@ -1,4 +1,4 @@
-"""Lets steps take turns on one session of Flask-SQLAlchemy. A row belongs to one session, so they must share it."""
+"""Serializes steps on one session of Flask-SQLAlchemy. A row belongs to one session, so they must share it."""
 
 import asyncio
 import contextlib
@@ -49,7 +49,7 @@ class _Step:
         with turns.changed:
             while (other := turns.holder) and other is not self:
                 if loop and other.loop is loop:
-                    # The holder is at an `await`, and cannot go on while this step blocks their loop.
+                    # The holder is at an `await`, and cannot continue while this step blocks their loop.
                     if other.has_written or other.uses_threads:
                         raise WrongState(_BUSY)
                     break
