@@ -108,6 +108,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case preempted
         /// This patch became false under code that lacked an earlier patch which the run had taken.
         case shadowed
+        /// A message of this name and an overdue deadline were delivered against the order of their times.
+        case misordered
     }
 
     package static let queuedChildren = ReplayMarker(.queued, RecordKey(.step, StepKey("children", 0)))

@@ -162,6 +162,9 @@ extension ReplayMarker {
         case .shadowed:
             "the run takes the old side of the patch '\(call.key.name)', and the code lacks another that the run took; "
                 + "that is right if the other was retired, and may be wrong after its rollback"
+        case .misordered:
+            "a deadline passed while the run was not executing, and a message to '\(call.key.name)' could not be delivered "
+                + "on its side of that deadline; 'workflow history' has the times"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
         case .retried, .redone, .restarted, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced,
             .inDoubt,

@@ -68,6 +68,7 @@ extension RunExecution {
                     return !isFound
                 })
             else { return }
+            state.withLock { if $0.scheduler.backlog != nil { $0.scheduler.expected.insert(record) } }
             submit(Array(repeating: value, count: copies), as: key.step)
         }
         let watcher = Promise<Void>()

@@ -25,11 +25,15 @@ extension RunExecution {
 
     /// Call this when the function is idle. Overdue waits then end in the order of their deadlines.
     func releaseAlarm() {
-        guard
-            state.withLock({
-                $0.alarm.isHeld && !$0.scheduler.isCatchingUp && exchange(&$0.alarm.isHeld, with: false)
-            })
-        else { return }
+        let hasChanged = state.withLock { state in
+            let hadBacklog =
+                state.scheduler.backlog != nil
+                && state.scheduler.updateBacklog(at: environment.loop.wallNow.nanoseconds)
+            return state.alarm.isHeld && !state.scheduler.isCatchingUp && exchange(&state.alarm.isHeld, with: false)
+                || hadBacklog
+        }
+        guard hasChanged else { return }
+        warnIfMisordered()
         environment.loop.execute { [weak self] in self?.setAlarm() }
     }
 
@@ -38,7 +42,7 @@ extension RunExecution {
         let loop = environment.loop
         let (now, wallNow) = (loop.now, loop.wallNow.nanoseconds)
         let (old, first) = state.withLock { state in
-            (state.alarm.token.take(), state.alarm.isHeld ? nil : state.scheduler.firstDeadline)
+            (state.alarm.token.take(), state.alarm.isHeld ? nil : state.scheduler.alarmTime)
         }
         if let old { loop.cancel(old) }
         guard let first else { return }
@@ -53,11 +57,12 @@ extension RunExecution {
     /// On the loop.
     private func fireAlarm() {
         let wallNow = environment.loop.wallNow.nanoseconds
-        let due = state.withLock { state in
+        let (due, hasBacklog) = state.withLock { state in
             state.alarm.token = nil
-            return state.alarm.isHeld ? [] : state.scheduler.takeDue(at: wallNow)
+            return (state.alarm.isHeld ? [] : state.scheduler.takeDue(at: wallNow), state.scheduler.backlog != nil)
         }
         for work in due { work() }
+        if hasBacklog { executor.wake() }
         setAlarm()
     }
 

@@ -73,6 +73,19 @@ struct Inbox {
         return arrived[key] != nil || recorded?.messages[key] != nil
     }
 
+    typealias Waiting = (mailbox: ByteText, time: Int64)
+
+    /// Returns the earliest signal or update that was not delivered.
+    /// - Parameter boxes: nil for those of the history.
+    func earliest(in boxes: Set<ByteText>? = nil) -> Waiting? {
+        let names = boxes?.sorted() ?? recorded?.boxes.sorted().map { name, _ in name } ?? []
+        return names.compactMap { box -> Waiting? in
+            guard Mailbox(box)?.kind != .awakeable else { return nil }
+            let key = StepKey(box.text, next[box] ?? 0)
+            return (arrived[key]?.place.time ?? recorded?.messages[key]?.sentAt).map { (box, $0) }
+        }.min { $0.time < $1.time }
+    }
+
     /// The payload of the next message of a mailbox, if that has arrived.
     func nextValue(in box: ByteText) -> [UInt8]? {
         let key = StepKey(box.text, next[box] ?? 0)

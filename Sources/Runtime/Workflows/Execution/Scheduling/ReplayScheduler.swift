@@ -7,7 +7,7 @@ import FlotillaValues
 /// among its pending calls. A call without an outcome starts only when no outcome can be delivered. So every
 /// execution observes the same outcomes in the same order.
 struct ReplayScheduler {
-    private struct Deadline: Comparable {
+    struct Deadline: Comparable {
         var time: Int64
         var number: UInt64
         static func < (a: Deadline, b: Deadline) -> Bool { (a.time, a.number) < (b.time, b.number) }
@@ -16,14 +16,17 @@ struct ReplayScheduler {
     /// Updated in place, because copying a call costs more than everything else that is done with it.
     private(set) var calls = BucketedMap<RecordKey, PendingCall>()
     private(set) var watchers = CallWatchers()
-    private var lastNumber: UInt64 = 0
+    private(set) var lastNumber: UInt64 = 0
     private var lastWaiter: UInt64 = 0
     /// The calls whose outcomes can be delivered.
     private var ready = OrderedMap<EventPosition, RecordKey>()
     /// The calls that have no outcome and have not started.
     private var new = OrderedMap<UInt64, RecordKey>()
     private var deadlines = OrderedMap<Deadline, RecordKey>()
-    private var overdue = OrderedMap<Deadline, RecordKey>()
+    private(set) var overdue = OrderedMap<Deadline, RecordKey>()
+    var backlog: Backlog?
+    /// A message to this mailbox and an overdue deadline are delivered against the order of their times.
+    var misorderedMailbox: ByteText?
     /// The latest outcome is a message that no earlier execution has received.
     private var hasNewMessage = false
     /// The number of calls with `Traits.hasExpired`.
@@ -103,6 +106,10 @@ extension ReplayScheduler {
         var traits = traits
         traits.followsNewMessage = hasNewMessage && kind == .step && !Task.isCancelled
         traits.followsTimelyMessage = traits.followsNewMessage && overdue.first != nil
+        // The wait for a timely message may follow a step that has to run again.
+        if kind == .step, hasOverdueWait, known == nil, traits.isInDoubt, backlog == nil, let next = inbox.earliest() {
+            addToBacklog(next)
+        }
         let mayBeLate = key.kind == .receipt && (traits.overdue != nil || overdue.first != nil)
         if isLast, openReads == 0, !cancellation.isPending, !isFrozen, !isHoldingMessages, !mayBeLate {
             if let known, ready.first.map({ known.place < $0.key }) ?? true {
@@ -235,7 +242,7 @@ extension ReplayScheduler {
         let waiters = calls.members.map(\.value).sorted { $0.number < $1.number }.flatMap { $0.waiters.map(\.waiter) }
         (calls, ready, new, deadlines) = (BucketedMap(), OrderedMap(), OrderedMap(), OrderedMap())
         (watchers, overdue, openRecords, expiredTimeouts) = (CallWatchers(), OrderedMap(), 0, 0)
-        (completedChildren, untakenChildren) = (0, OrderedMap())
+        (completedChildren, untakenChildren, backlog) = (0, OrderedMap(), nil)
         return waiters
     }
 
@@ -284,7 +291,7 @@ extension ReplayScheduler {
     }
 
     /// Lets a call wait for an event or a deadline.
-    /// - Returns: whether its deadline is now the earliest.
+    /// - Returns: whether the alarm has to be set again.
     mutating func wait(
         _ key: RecordKey, until: Int64?, isToBeAnnounced: Bool = false, due: (@Sendable () -> Void)? = nil
     ) -> Bool {
@@ -294,7 +301,7 @@ extension ReplayScheduler {
         guard let until else { return false }
         let deadline = Deadline(time: until, number: call.number)
         deadlines.insert(key, for: deadline)
-        return deadlines.first?.key == deadline
+        return deadlines.first?.key == deadline || backlog != nil
     }
 
     var hasCallsToStart: Bool { nextToStart.map { $0.value.key != .continuation } ?? false }
@@ -313,7 +320,7 @@ extension ReplayScheduler {
         return new.elements.first { _, key in
             guard let call = calls[key], call.kind == .step else { return true }
             return !call.traits.listens || call.traits.isNewUndo || call.traits.isInDoubt || call.traits.madeAt != nil
-                || call.traits.followsTimelyMessage
+                || call.traits.followsTimelyMessage || call.number > backlog?.lastEarlierCall ?? .max
         }
     }
 
@@ -324,14 +331,20 @@ extension ReplayScheduler {
             && calls[step].map { $0.traits.isInDoubt && $0.traits.hasGracePeriod } == true
     }
 
-    var checksOfNewWaits: [@Sendable () -> Bool] { new.elements.compactMap { calls[$0.value]?.traits.mayBeOver } }
+    var checksOfWaits: [@Sendable () -> Bool] { calls.members.compactMap(\.value.traits.mayBeOver) }
 
-    var firstDeadline: Int64? { deadlines.first?.key.time }
+    private var nextDeadline: (key: Deadline, value: RecordKey)? {
+        guard let backlog else { return deadlines.first }
+        return deadlines.elements.first { calls[$0.value].map(backlog.holds) != true }
+    }
+
+    var alarmTime: Int64? { backlog?.end.map { min($0, nextDeadline?.key.time ?? .max) } ?? nextDeadline?.key.time }
 
     /// Returns the work of the waits whose deadlines have passed.
     mutating func takeDue(at time: Int64) -> [@Sendable () -> Void] {
         var due: [@Sendable () -> Void] = []
-        while let (deadline, key) = deadlines.first, deadline.time <= time {
+        if let end = backlog?.end, end <= time { backlog?.end = nil }
+        while let (deadline, key) = nextDeadline, deadline.time <= time {
             deadlines.remove(deadline)
             calls.update(key) { call in
                 call.phase = .started
@@ -432,7 +445,7 @@ extension ReplayScheduler {
 
     /// Whether all calls only wait, and the earliest of their deadlines.
     var waiting: (onlyWaits: Bool, until: Int64?) {
-        guard calls.count > 0, openReads == 0 else { return (false, nil) }
+        guard calls.count > 0, openReads == 0, backlog == nil else { return (false, nil) }
         // Nothing would wake a run that is evicted between its cancellation and the delivery to the function.
         guard !cancellation.isPending || semantics == .v1 && cancellation.version1.listener(among: calls) == nil
         else { return (false, nil) }
@@ -442,7 +455,7 @@ extension ReplayScheduler {
             if case .waiting = call.phase, call.outcome == nil, !call.isToBeAnnounced { return }
             onlyWaits = false
         }
-        return onlyWaits ? (true, firstDeadline) : (false, nil)
+        return onlyWaits ? (true, deadlines.first?.key.time) : (false, nil)
     }
 }
 
@@ -525,8 +538,18 @@ extension ReplayScheduler {
         let limit = min(message.time - OverdueWait.tolerance, cancelledAt ?? .max)
         while let (deadline, key) = overdue.first, deadline.time < limit {
             overdue.remove(deadline)
+            guard let call = calls[key], let wait = call.traits.overdue else { continue }
+            switch call.phase {
+            case .new: break
+            case .waiting where backlog?.holds(call) == true && call.outcome?.place.kind != .step: break
             // A wait that has started may be recording its end already.
-            guard let call = calls[key], case .new = call.phase, let wait = call.traits.overdue else { continue }
+            case .waiting, .started:
+                misorderedMailbox = message.key.name
+                continue
+            }
+            if let backlog, let next = inbox.earliest(in: backlog.mailboxes), next.time <= deadline.time {
+                misorderedMailbox = next.mailbox
+            }
             beginRead()
             return .expire(key, wait, at: max(deadline.time, deliveredUntil + 1))
         }
@@ -595,7 +618,13 @@ extension ReplayScheduler {
             preconditionFailure("\(key) has no outcome to deliver")
         }
         noteDelivery(at: outcome.place, call.kind)
-        if case .receipt(.message) = outcome.outcome { hasNewMessage = !inbox.hasReceipt(key.key) }
+        if case .receipt(.message) = outcome.outcome {
+            hasNewMessage = !inbox.hasReceipt(key.key)
+            if hasNewMessage, let deadline = overdue.first?.key.time {
+                if deadline < outcome.place.time - OverdueWait.tolerance { misorderedMailbox = key.key.name }
+                addToBacklog((key.key.name, outcome.place.time))
+            }
+        }
         return .deliver(call.waiters.map(\.waiter), .outcome(outcome.outcome))
     }
 

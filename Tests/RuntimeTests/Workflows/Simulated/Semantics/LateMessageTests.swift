@@ -166,6 +166,73 @@ import Testing
         #expect(world.effects == ["book 1", "book 2"])
     }
 
+    /// Handles each message with two steps until its deadline.
+    private func listener(seconds: Int = 1) -> [any RegisterableWorkflow] {
+        let workflow = Semantics.workflow { context in
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                group.addTask {
+                    while true {
+                        let number = try await context.receive(Self.accept)
+                        try await world.step("book \(number)", context, seconds: seconds)
+                        try await world.step("mail \(number)", context)
+                    }
+                }
+                try await context.sleep(for: .seconds(10))
+                group.cancelAll()
+            }
+            try await world.step("close", context)
+            _ = try await context.receive(Semantics.proceed)
+        }
+        return [workflow]
+    }
+
+    @Test(
+        "an overdue timer waits for the handlers of timely messages, and not for a late one", arguments: [false, true])
+    func backlog(hasLateMessage: Bool) async throws {
+        try await play(listener()) { simulation in
+            try await simulation.control("run", .pause)
+            for number in 1...2 { try await simulation.signal("run", Self.accept, number) }
+            await simulation.advance(by: .seconds(20))
+            if hasLateMessage { try await simulation.signal("run", Self.accept, 3) }
+            try await simulation.control("run", .resume)
+            await simulation.advance(by: .seconds(3))
+            #expect(world.effects.last == "close")
+            try await deploy(listener(), simulation)
+            #expect(try await pauseReason(simulation) == "running")
+            #expect(try await warnings(simulation) == "")
+        }
+        #expect(world.effects == ["book 1", "mail 1", "book 2"] + (hasLateMessage ? [] : ["mail 2"]) + ["close"])
+    }
+
+    @Test("a crash in the handler of a timely message does not let the timer overtake the next one")
+    func crashInBacklog() async throws {
+        try await play(listener(seconds: 2)) { simulation in
+            try await simulation.control("run", .pause)
+            for number in 1...2 { try await simulation.signal("run", Self.accept, number) }
+            await simulation.advance(by: .seconds(20))
+            try await simulation.control("run", .resume)
+            await simulation.advance(by: .seconds(1))
+            simulation.crash(1)
+            simulation.restart(1)
+            try await simulation.untilFormed()
+            await simulation.advance(by: .seconds(10))
+        }
+        #expect(world.effects == ["book 1", "mail 1", "book 2", "mail 2", "close"])
+    }
+
+    @Test("a handler that hangs delays an overdue timer only by the time that was left, with a warning")
+    func hungBacklog() async throws {
+        try await play(listener(seconds: 900)) { simulation in
+            try await simulation.control("run", .pause)
+            for number in 1...2 { try await simulation.signal("run", Self.accept, number) }
+            await simulation.advance(by: .seconds(20))
+            try await simulation.control("run", .resume)
+            await simulation.advance(by: .seconds(12))
+            #expect(try await warnings(simulation).contains("a message to 'accept' could not be delivered"))
+        }
+        #expect(world.effects == ["close"])
+    }
+
     @Test("a message whose step a later message cancels before its start is reported")
     func unhandled() async throws {
         let code = Semantics.workflow { context in
