@@ -56,9 +56,9 @@ extension RunExecution {
                 state.withLock { if !$0.scheduler.position.isAdded(record) { $0.hasEndedLastWait = true } }
             }
             if let time = takenAt(ask) { state.withLock { $0.scheduler.position.noteReceipt(ask, takenAt: time) } }
-            warnIfMisordered()
             // The time of an early wait would look like progress to the code that has made the later records.
             let isEarly = try madeAt.map { try admit(receipt: record, madeAt: $0) } ?? false
+            warnIfMisordered()
             let verdict = try await verdict(on: receipt)
             let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict, isEarly: isEarly)
             if case .rejected(let message, _) = received { try await untilRejected(message, in: box) }

@@ -18,7 +18,11 @@ struct Backlog {
     /// When the deadlines stop waiting. Nil while no alarm is needed for that.
     var end: Int64?
 
-    func holds(_ call: PendingCall) -> Bool { call.traits.overdue.map { $0.deadline >= time } ?? false }
+    func holds(_ call: PendingCall) -> Bool {
+        if let wait = call.traits.overdue { return wait.deadline >= time }
+        // An older wait that falls due meanwhile must not end before the overdue ones.
+        return call.kind == .wait && call.number <= lastEarlierCall
+    }
 }
 
 extension ReplayScheduler {
@@ -35,7 +39,7 @@ extension ReplayScheduler {
     /// Call this when the function is idle.
     /// - Returns: whether the alarm has to be set again.
     mutating func updateBacklog(at now: Int64) -> Bool {
-        guard var current = backlog, hasDeliveredAll || isHoldingMessages else { return false }
+        guard var current = backlog, isSettled else { return false }
         let next = inbox.earliest(in: current.mailboxes)
         // No deadline can be recorded before a late message once a step has ended, so such a deadline fires first.
         current.time = next?.time ?? current.time

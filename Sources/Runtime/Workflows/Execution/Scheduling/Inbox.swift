@@ -76,8 +76,9 @@ struct Inbox {
     typealias Waiting = (mailbox: ByteText, time: Int64)
 
     /// Returns the earliest signal or update that was not delivered.
-    /// - Parameter boxes: nil for those of the history.
+    /// - Parameter boxes: nil for all, but first those that the function has read.
     func earliest(in boxes: Set<ByteText>? = nil) -> Waiting? {
+        if boxes == nil, let message = earliest(in: Set(next.keys)) { return message }
         let names = boxes?.sorted() ?? recorded?.boxes.sorted().map { name, _ in name } ?? []
         return names.compactMap { box -> Waiting? in
             guard Mailbox(box)?.kind != .awakeable else { return nil }

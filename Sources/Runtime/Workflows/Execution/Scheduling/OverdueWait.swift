@@ -71,7 +71,10 @@ extension RunExecution {
             executor.wake()
         }
         // Such a wait may have ended before the deadline, and has had no turn to record that.
-        guard !state.withLock({ $0.scheduler.checksOfWaits }).contains(where: { $0() }) else { return finish(false) }
+        guard !state.withLock({ $0.scheduler.checksOfWaits }).contains(where: { $0() }) else {
+            state.withLock { $0.scheduler.misorderedMailbox = nil }
+            return finish(false)
+        }
         guard !isDryRun else { return finish(true) }
         warnIfMisordered()
         submit(wait.end(time), refused: { _ in finish(false) }, done: { _ in finish(true) })

@@ -139,6 +139,9 @@ extension ReplayScheduler {
 
     var hasDeliveredAll: Bool { ready.first == nil && openReads == 0 && !isFrozen }
 
+    /// Whether the scheduler has delivered all that it may deliver now.
+    var isSettled: Bool { openReads == 0 && (ready.first == nil || isFrozen || isHoldingMessages) }
+
     /// The position, if the function only waits for calls that it made before it.
     var positionWithoutCalls: Int64? {
         // The function continues at the same position after a record or a read.
@@ -310,8 +313,8 @@ extension ReplayScheduler {
 
     /// Whether an overdue deadline has to wait, because a child may have ended before it.
     var isCatchingUp: Bool {
-        hasCallsToStart
-            || hasOverdueWait && (openReads > 0 || expected.contains { ChildKey.isEnd($0.key) && calls.contains($0) })
+        guard !hasCallsToStart, hasOverdueWait else { return hasCallsToStart }
+        return !isSettled || expected.contains { ChildKey.isEnd($0.key) && calls.contains($0) }
     }
 
     /// An expired timeout fires before a new step starts, which it might otherwise abort halfway.
@@ -333,18 +336,29 @@ extension ReplayScheduler {
 
     var checksOfWaits: [@Sendable () -> Bool] { calls.members.compactMap(\.value.traits.mayBeOver) }
 
-    private var nextDeadline: (key: Deadline, value: RecordKey)? {
+    /// Returns the earliest deadline after this one that does not wait for the backlog.
+    private func nextDeadline(after previous: Deadline? = nil) -> (key: Deadline, value: RecordKey)? {
         guard let backlog else { return deadlines.first }
-        return deadlines.elements.first { calls[$0.value].map(backlog.holds) != true }
+        var next = previous.map { deadlines.elements(after: $0, limit: 1).first } ?? deadlines.first
+        while let (deadline, key) = next, calls[key].map(backlog.holds) == true {
+            next = deadlines.elements(after: deadline, limit: 1).first
+        }
+        return next
     }
 
-    var alarmTime: Int64? { backlog?.end.map { min($0, nextDeadline?.key.time ?? .max) } ?? nextDeadline?.key.time }
+    var alarmTime: Int64? {
+        let next = nextDeadline()?.key.time
+        guard let end = backlog?.end else { return next }
+        return min(end, next ?? .max)
+    }
 
     /// Returns the work of the waits whose deadlines have passed.
     mutating func takeDue(at time: Int64) -> [@Sendable () -> Void] {
         var due: [@Sendable () -> Void] = []
         if let end = backlog?.end, end <= time { backlog?.end = nil }
-        while let (deadline, key) = nextDeadline, deadline.time <= time {
+        var previous: Deadline?
+        while let (deadline, key) = nextDeadline(after: previous), deadline.time <= time {
+            previous = deadline
             deadlines.remove(deadline)
             calls.update(key) { call in
                 call.phase = .started
@@ -544,7 +558,7 @@ extension ReplayScheduler {
             case .waiting where backlog?.holds(call) == true && call.outcome?.place.kind != .step: break
             // A wait that has started may be recording its end already.
             case .waiting, .started:
-                misorderedMailbox = message.key.name
+                if call.traits.mayBeOver == nil { misorderedMailbox = message.key.name }
                 continue
             }
             if let backlog, let next = inbox.earliest(in: backlog.mailboxes), next.time <= deadline.time {
