@@ -1,4 +1,4 @@
-"""Notices a call of a step that workflow code discards, or takes for its result in a condition."""
+"""Notices a call of a step that code discards, or takes for its result in a condition."""
 
 import dis
 import functools
@@ -10,6 +10,34 @@ from ._encoding import warn
 from ._execution import running
 
 _DISCARDS = ("POP_TOP", "POP_JUMP", "JUMP_IF", "TO_BOOL", "UNARY_NOT")
+_READS = (*_DISCARDS, "COMPARE_OP", "FORMAT_", "BINARY_", "GET_ITER", "UNPACK_SEQUENCE")
+
+
+@functools.lru_cache(maxsize=1_024)
+def expects_result(code: CodeType, offset: int, name: str) -> bool:
+    """Whether a plain function uses its call of `name` as a value or discards it, so that nothing could await it."""
+    instructions = [each for each in dis.get_instructions(code) if each.opname != "EXTENDED_ARG"]
+    index = sum(each.offset <= offset for each in instructions)
+
+    def start(instruction: dis.Instruction) -> object:
+        return (place := instruction.positions) and (place.lineno, place.col_offset)
+
+    def is_read(at: int) -> bool:
+        if instructions[at].opname in ("LOAD_CONST", "LOAD_SMALL_INT"):
+            at += 1
+        return instructions[at].opname.startswith(_READS)
+
+    # The callee may be a built-in that calls the step, as in `calls.extend(map(step, items))`.
+    call = instructions[index - 1]
+    if not any(each.argval == name and start(each) == start(call) for each in instructions[:index]):
+        return False
+    if (store := instructions[index]).opname != "STORE_FAST":
+        return is_read(index)
+    return all(
+        each.argval == store.argval and is_read(at + 1)
+        for at, each in enumerate(instructions)
+        if "LOAD_FAST" in each.opname and store.argval in each.argrepr.split(", ")
+    )
 
 
 def watch(call: object, name: str, caller: FrameType) -> object:

@@ -68,6 +68,9 @@ def error(kind: E | None = None, /, *, name: str | None = None) -> E | Callable[
     return register if kind is None else register(kind)
 
 
+_SET_BY_PYTHON = ("__traceback__", "__context__", "__cause__", "__suppress_context__", "__notes__")
+
+
 def _allow_traceback(kind: Any) -> None:
     """`contextlib` sets an exception's traceback, which would replace a frozen one with `FrozenInstanceError`."""
     original = kind.__setattr__
@@ -77,7 +80,7 @@ def _allow_traceback(kind: Any) -> None:
     ):
 
         def assign(self: BaseException, name: str, item: object) -> None:
-            (BaseException.__setattr__ if name == "__traceback__" else original)(self, name, item)
+            (BaseException.__setattr__ if name in _SET_BY_PYTHON else original)(self, name, item)
 
         kind.__setattr__ = assign
 

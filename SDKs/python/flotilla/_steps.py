@@ -174,8 +174,10 @@ class Step(Generic[P, R]):
         # A plain function cannot await, and may not know that it runs on an event loop.
         attempt = current.get() if self._is_async or loop is not None else None
         if attempt is None or attempt.is_answered or _can_await(sys._getframe(1)):
-            if loop is not None and not self._is_async:
-                return self._call_nested(args, kwargs, None)
+            if loop is not None and not self._is_async and not self._expects_result(sys._getframe(1)):
+                nested = self._call_nested(args, kwargs, None)
+                nested.__qualname__ = self.name  # type: ignore[attr-defined]
+                return nested
             plain: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
             return plain
         calls = attempt.nested_calls = attempt.nested_calls or NestedCalls()
@@ -183,6 +185,10 @@ class Step(Generic[P, R]):
         call = self._call_nested(args, kwargs, lambda: calls.pop(key, None))
         calls[key] = (self.name, call)
         return call
+
+    def _expects_result(self, caller: types.FrameType) -> bool:
+        name = getattr(self, "__name__", self.name)
+        return not _can_await(caller) and _dropped_calls.expects_result(caller.f_code, caller.f_lasti, name)
 
     def __repr__(self) -> str:
         return f"<step {self.name}>"

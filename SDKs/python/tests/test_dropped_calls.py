@@ -98,3 +98,39 @@ async def test_a_workflow_may_remove_a_call_that_it_has_stored():
 
     async with node_with(order) as node:
         assert (await stopped(await node.start(order)))["status"] == "completed"
+
+
+async def test_a_plain_helper_of_a_view_gets_the_results_that_it_uses():
+    sent = []
+
+    @flotilla.step
+    def mail(text):
+        sent.append(text)
+
+    @flotilla.step
+    def stock():
+        return 0
+
+    def buy():
+        mail(text="hello")
+        left = stock()
+        return ["sold" if stock() else "refused", "sold" if left else "refused", stock() == 0, f"{stock()}"]
+
+    assert buy() == ["refused", "refused", True, "0"]
+    assert sent == ["hello"]
+
+
+async def test_a_plain_helper_of_a_view_can_hand_on_calls_to_await():
+    @flotilla.step
+    def double(number):
+        return 2 * number
+
+    def prepare():
+        calls = [double(1)]
+        calls.extend(map(double, [2]))
+        last = double(3)
+        if last:
+            calls.append(last)
+        return calls
+
+    assert await asyncio.gather(*prepare(), (lambda: double(4))()) == [2, 4, 6, 8]

@@ -724,6 +724,18 @@ async def test_an_error_has_a_repr_without_the_attribute_that_its_own_needs():
     assert [*map(repr, await caught(Unauthorized)), repr(Unauthorized())] == [*["Unauthorized('no')"] * 2, "made-up"]
 
 
+def test_a_frozen_error_takes_a_context_and_notes():
+    @flotilla.error
+    @dataclass(frozen=True)
+    class FrozenLimit(Exception):
+        pass
+
+    error = FrozenLimit()
+    error.__context__ = cause = KeyError()
+    error.add_note("note")
+    assert (error.__context__, error.__notes__) == (cause, ["note"])
+
+
 async def test_a_frozen_error_passes_through_a_context_manager():
     @flotilla.error
     @dataclass(frozen=True)
