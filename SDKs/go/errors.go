@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"sync/atomic"
 )
 
 // Error is an error of Flotilla, or a recorded error of your code.
@@ -23,6 +24,8 @@ type Error struct {
 	cause error
 	// inner holds the further registered errors of the recorded chain.
 	inner causes
+	// hasPanicked is 1 once a method of cause has panicked, as on a field that its record lacks.
+	hasPanicked uint32
 }
 
 // Error returns the message.
@@ -37,12 +40,28 @@ func (e *Error) Is(target error) bool {
 			return true
 		}
 	}
-	return target == error(e.Code) || e.inner.is(target)
+	return target == error(e.Code) || e.inner.is(target) || e.search(func() bool { return e.cause != nil && errors.Is(e.cause, target) })
 }
 
-// As finds the registered errors behind the one that Unwrap returns.
+// As finds the registered errors behind it.
 func (e *Error) As(target any) bool {
-	return len(e.inner) > 0 && (errors.As(e.cause, target) || e.inner.as(target))
+	return e.search(func() bool { return errors.As(e.cause, target) }) || e.inner.as(target)
+}
+
+// search notes a panic of the cause. errors.Is and errors.As call Unwrap next, which then keeps them from repeating it.
+func (e *Error) search(find func() bool) bool {
+	defer func() {
+		if recover() != nil {
+			atomic.StoreUint32(&e.hasPanicked, 1)
+		}
+	}()
+	return find()
+}
+
+// holds is false for a test that panics in the user's methods.
+func holds(test func() bool) bool {
+	defer func() { _ = recover() }()
+	return test()
 }
 
 // restore sets the registered errors that its Failure describes. It returns the problem if one does not decode.
@@ -54,8 +73,14 @@ func (e *Error) restore() error {
 	return problem
 }
 
-// Unwrap returns the registered error that Failure describes, or nil.
-func (e *Error) Unwrap() error { return e.cause }
+// Unwrap returns the registered error that Failure describes, or nil. It wraps one whose methods panic in a search.
+func (e *Error) Unwrap() error {
+	e.search(func() bool { return errors.Unwrap(e.cause) != nil })
+	if atomic.LoadUint32(&e.hasPanicked) == 1 {
+		return &wrappedError{e.Message, causes{e.cause}}
+	}
+	return e.cause
+}
 
 // Failure is an error as the history records it.
 type Failure struct {
@@ -131,7 +156,16 @@ func findError(err error, visit func(error) bool) bool {
 	if visit(err) {
 		return true
 	}
-	var others []error
+	for _, inner := range wrappedBy(err) {
+		if findError(inner, visit) {
+			return true
+		}
+	}
+	return false
+}
+
+func wrappedBy(err error) (others []error) {
+	defer func() { _ = recover() }() // The user's methods may panic.
 	switch err := err.(type) {
 	case interface{ Unwrap() []error }:
 		others = err.Unwrap()
@@ -145,12 +179,7 @@ func findError(err error, visit func(error) bool) bool {
 	case *wrappedError:
 		others = err.inner
 	}
-	for _, inner := range append([]error{errors.Unwrap(err)}, others...) {
-		if findError(inner, visit) {
-			return true
-		}
-	}
-	return false
+	return append([]error{errors.Unwrap(err)}, others...)
 }
 
 const (

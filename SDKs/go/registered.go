@@ -59,6 +59,10 @@ type annex struct {
 	Nested map[string]listedError `json:"$nested,omitempty"`
 	// Elements is the JSON of a slice with nested errors, which has no place for an annex.
 	Elements json.RawMessage `json:"$elements,omitempty"`
+	// Embedded are its embedded pointers that are not nil.
+	Embedded embeddedFields `json:"$embedded,omitempty"`
+	// Types are its fields of type reflect.Type.
+	Types map[string]typeLabel `json:"$types,omitempty"`
 	// IsPointer says that the error was a pointer to the registered type.
 	IsPointer bool `json:"$pointer,omitempty"`
 	// Sentinel is the mark of a sentinel that is not the first of its name.
@@ -66,7 +70,7 @@ type annex struct {
 }
 
 func (a annex) isEmpty() bool {
-	return len(a.Causes)+len(a.Messages)+len(a.Lists)+len(a.Nested) == 0 && !a.IsPointer
+	return len(a.Causes)+len(a.Messages)+len(a.Lists)+len(a.Nested)+len(a.Embedded)+len(a.Types) == 0 && !a.IsPointer
 }
 
 type recordedError struct {
@@ -109,6 +113,9 @@ func RegisterError[E error](name string) {
 			restored, err := decodeRecord[E](withoutAnnex(value))
 			if err == nil {
 				target, extra := reflect.ValueOf(&restored).Elem(), annexOf(value)
+				if err := extra.fillParts(target); err != nil {
+					return nil, err
+				}
 				if err := fillNested(target, extra.Nested); err != nil {
 					return nil, err
 				}
@@ -140,7 +147,7 @@ func RegisterSentinel(name string, sentinel error) {
 		matches: func(err error) bool {
 			custom, ok := err.(interface{ Is(error) bool })
 			_, isOwn := err.(*Error)
-			return isSame(err, sentinel) || ok && !isOwn && custom.Is(sentinel)
+			return isSame(err, sentinel) || ok && !isOwn && holds(func() bool { return custom.Is(sentinel) })
 		},
 		restore: func([]byte, []error) (error, error) { return sentinel, nil },
 	})
@@ -224,7 +231,7 @@ func (r registeredError) converted(err error) error {
 		return err
 	}
 	if converter, ok := err.(interface{ As(any) bool }); ok && r.declared != nil {
-		if target := reflect.New(r.declared); converter.As(target.Interface()) {
+		if target := reflect.New(r.declared); holds(func() bool { return converter.As(target.Interface()) }) {
 			if found, ok := target.Elem().Interface().(error); ok {
 				return found
 			}
@@ -337,23 +344,28 @@ func (r registeredError) mistakenFor(err error, value []byte) (name string) {
 	return ""
 }
 
-// lostFields returns the paths of the unexported fields that are zero only in the copy.
-func lostFields(a, b reflect.Value) (paths []string) {
+// lostFields returns the fields that JSON skips and that are zero only in the copy.
+func lostFields(a, b reflect.Value) (found []difference) {
 	if a, b = reflect.Indirect(a), reflect.Indirect(b); a.Kind() != reflect.Struct || !b.IsValid() {
 		return nil
 	}
 	for i := 0; i < a.NumField(); i++ {
 		field := a.Type().Field(i)
+		path, isLost := "."+field.Name, !a.Field(i).IsZero() && b.Field(i).IsZero()
 		if field.Tag.Get("json") == "-" {
-			continue
-		}
-		if (!field.IsExported() || field.Anonymous) && !a.Field(i).IsZero() && b.Field(i).IsZero() {
-			paths = append(paths, "."+field.Name)
+			if isLost && (field.IsExported() || field.Anonymous) {
+				found = append(found, difference{retyped, path, "its tag `json:\"-\"` makes it come back as zero; " +
+					"remove the tag to keep it, or also unexport the field" + ifForeign})
+			}
+		} else if isLost && (!field.IsExported() || field.Anonymous) {
+			found = append(found, difference{retyped, path, "it comes back as zero; export it, or tag it with `json:\"-\"`" + ifForeign})
+		} else if field.Type == typeOf[reflect.Type]() && !b.Field(i).IsNil() {
+			found = append(found, difference{retyped, path, "it keeps only its String, Name and Kind"})
 		} else if field.Anonymous {
-			paths = append(paths, lostFields(a.Field(i), b.Field(i))...)
+			found = append(found, lostFields(a.Field(i), b.Field(i))...)
 		}
 	}
-	return paths
+	return found
 }
 
 // compare finds the fields that a record changes. The fields of the annex do not count.
@@ -401,7 +413,7 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 		if isFlattened || field.Type == typeOf[error]() || field.isList() || isLeftOut(a.Type(), field.StructField) {
 			continue
 		}
-		if back, err := b.FieldByIndexErr(field.Index); err == nil {
+		if back, err := b.FieldByIndexErr(field.Index); err == nil && (field.Type != typeOf[reflect.Type]() || back.IsNil()) {
 			check("."+field.Name, field.value, back)
 		}
 	}
@@ -410,10 +422,10 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 			found = append(found, difference{retyped, "", "an error nested in it is too large, or has a field that JSON lacks"})
 		}
 	}
-	for _, path := range lostFields(a, b) {
-		found = append(found, difference{retyped, path, "it comes back as zero; export it, or tag it with `json:\"-\"`" + ifForeign})
+	if strings.HasPrefix(fmt.Sprint(restored), panicMark) && !strings.HasPrefix(fmt.Sprint(err), panicMark) {
+		found = append(found, difference{retyped, "", "its copy's Error method panics; let it cope with the lost fields" + ifForeign})
 	}
-	return found
+	return append(found, lostFields(a, b)...)
 }
 
 // faithful returns a value to encode, or a pointer to it if only that comes back equal, as with a big.Int.
@@ -446,6 +458,9 @@ func (r registeredError) record(err error, inner []recordedError, sizeMax int) j
 		}
 		var rest reflect.Value
 		rest, extra.Nested = recordNested(err, sizeMax/2)
+		if converterOf(r.declared) == nil {
+			extra.recordParts(rest, sizeMax)
+		}
 		wrapped := errorFields(addressable(reflect.ValueOf(err)))
 		extra.Messages = messagesOf(wrapped, sizeMax/8)
 		extra.IsPointer = reflect.TypeOf(err) == reflect.PointerTo(r.declared)
@@ -631,7 +646,7 @@ func withoutAnnex(value []byte) []byte {
 	} else if extra.isEmpty() || json.Unmarshal(value, &members) != nil {
 		return value
 	}
-	for _, name := range []string{"$causes", "$messages", "$timeouts", "$lists", "$held", "$nested", "$pointer"} {
+	for _, name := range []string{"$causes", "$messages", "$timeouts", "$lists", "$held", "$nested", "$pointer", "$embedded", "$types"} {
 		delete(members, name)
 	}
 	value, _ = encode(members, "an error") // Its members are valid JSON.
@@ -739,7 +754,7 @@ type causes []error
 
 func (c causes) is(target error) bool {
 	for _, err := range c {
-		if errors.Is(err, target) {
+		if holds(func() bool { return errors.Is(err, target) }) {
 			return true
 		}
 	}
@@ -748,7 +763,7 @@ func (c causes) is(target error) bool {
 
 func (c causes) as(target any) bool {
 	for _, err := range c {
-		if errors.As(err, target) {
+		if holds(func() bool { return errors.As(err, target) }) {
 			return true
 		}
 	}
