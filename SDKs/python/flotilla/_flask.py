@@ -1,4 +1,4 @@
-"""Gives each step a copy of its workflow's app context, with the same session of Flask-SQLAlchemy."""
+"""Gives each step a copy of its workflow's app context, with the same `g` and session of Flask-SQLAlchemy."""
 
 import contextlib
 import copy
@@ -34,19 +34,14 @@ async def _await(function: Callable[[], Any], variable: ContextVar[Any]) -> Any:
 
 @contextlib.contextmanager
 def _own_context(variable: ContextVar[Any]) -> Iterator[None]:
-    """The copy is not pushed, because its teardown would close what the workflow's `g` still holds."""
+    """The copy keeps the session for a step that outlives the context. Pushing it would run teardown functions."""
     own = copy.copy(inherited := variable.get())
-    own.g = copy.copy(inherited.g)
-    before = dict(after := vars(own.g))
     variable.set(own)
     try:
         with _same_session(own, inherited):
             yield
     finally:
         variable.set(inherited)
-        for name in before.keys() - after.keys():
-            vars(inherited.g).pop(name, None)
-        vars(inherited.g).update({name: item for name, item in after.items() if before.get(name, before) is not item})
 
 
 @contextlib.contextmanager

@@ -6,6 +6,8 @@ import functools
 import re
 import sys
 import threading
+import time
+import traceback
 from collections.abc import Iterator
 from contextvars import ContextVar
 from typing import Any
@@ -13,13 +15,21 @@ from typing import Any
 from ._encoding import log, warn
 from .errors import WrongState
 
-WRITE = re.compile(
+_WRITE = re.compile(
     r"\b(insert|(?<!for )(?<!key )update|delete|merge|replace into|truncate|create|alter|drop|call)\s", re.I
 )
+_QUOTED = re.compile(r"""'[^']*'|"[^"]*"|`[^`]*`|--[^\n]*|/\*.*?\*/""", re.S)
+_WRITING_METHODS = ("add", "delete", "merge", "bulk_")
 _PATIENCE_SECONDS = 5
+_POLL_SECONDS = 0.1
 _BUSY = "another step is using db.session; commit before it waits, or open an app context in each step"
 _TURNS = "_flotilla_turns"
 _setup = threading.Lock()
+
+
+def is_write(statement: str) -> bool:
+    """Whether SQL is known to write. Any other statement may write too."""
+    return bool(_WRITE.search(statement) and _WRITE.search(_QUOTED.sub(" ", statement)))
 
 
 class _Turns:
@@ -31,7 +41,7 @@ class _Turns:
         self.holder: _Step | None = None
         #: The transactions in which steps have written.
         self.written: set[Any] = set()
-        self.has_lost_writes = self.must_close = False
+        self.must_close = self.is_contested = False
 
 
 class _Step:
@@ -39,27 +49,48 @@ class _Step:
         self.session = session
         self.turns: _Turns = vars(session)[_TURNS]
         self.loop = asyncio._get_running_loop()
-        self.inherits_writes = self.has_written = self.uses_threads = False
+        self.inherits_transaction = self.inherits_writes = False
+        self.has_written = self.has_connection = self.has_failed_statement = False
+        #: The threads on which it has used the session.
+        self.threads: set[int] = set()
 
     def take_turn(self) -> None:
-        turns, loop = self.turns, asyncio._get_running_loop()
-        self.uses_threads |= loop is None
-        if turns.holder is self or self not in turns.steps:
+        turns = self.turns
+        self.threads.add(threading.get_ident())
+        if (not turns.is_contested and turns.holder is self) or self not in turns.steps:
             return
         with turns.changed:
+            if turns.holder is self:
+                return
             while (other := turns.holder) and other is not self:
-                if loop and other.loop is loop:
-                    # The holder is at an `await`, and cannot continue while this step blocks their loop.
-                    if other.has_written or other.uses_threads:
-                        raise WrongState(_BUSY)
-                    break
-                if not turns.changed.wait(_PATIENCE_SECONDS):
-                    if loop:
-                        raise WrongState(_BUSY)
-                    log.warning("a step is waiting: %s", _BUSY)
-                    turns.changed.wait_for(lambda: turns.holder in (None, self))
+                self._wait_for(other)
             turns.holder = self
-        self.inherits_writes, self.has_written = self.sees_writes(), False
+        self.has_written = self.has_connection = self.has_failed_statement = False
+        self.inherits_transaction, self.inherits_writes = self.session.in_transaction(), self.sees_writes()
+
+    def _wait_for(self, other: "_Step") -> None:
+        turns, loop = self.turns, asyncio._get_running_loop()
+        if loop and other.loop is loop:
+            # The holder is at an `await`, and cannot continue while this step blocks their loop.
+            if not self._take_from(other):
+                raise WrongState(_BUSY)
+            return
+        deadline = time.monotonic() + _PATIENCE_SECONDS
+        if not loop and not turns.changed.wait_for(lambda: turns.holder is not other, _PATIENCE_SECONDS):
+            log.warning("a step is waiting: %s", _BUSY)
+        while not (turns.changed.wait_for(lambda: turns.holder is not other, _POLL_SECONDS) or self._take_from(other)):
+            if loop and time.monotonic() > deadline:
+                raise WrongState(_BUSY)
+
+    def _take_from(self, other: "_Step") -> bool:
+        """Takes the turn of a step that has only read, and is doing other work."""
+        # The holder must not enter the session during the check.
+        self.turns.is_contested = True
+        threads = other.threads.copy() - {threading.get_ident()}
+        is_busy = any(_may_be_in_session(each) or other.has_connection for each in threads) or other.has_written
+        self.turns.holder = other if is_busy else self
+        self.turns.is_contested = False
+        return not is_busy
 
     def end_turn(self) -> None:
         with self.turns.changed:
@@ -73,14 +104,29 @@ class _Step:
         return bool(turns.written or session.new or session.deleted or any(map(session.is_modified, session.dirty)))
 
     def settle(self, has_returned: bool) -> None:
-        is_spoiled = not has_returned and (self.has_written or not self.inherits_writes)
-        if is_spoiled or not self.session.is_active or not self.sees_writes():
-            self.turns.has_lost_writes |= self.inherits_writes and not has_returned
+        if has_returned:
+            if self.sees_writes():
+                warn("a step has left writes in db.session, which a replay loses; commit before it returns")
+        elif self.inherits_writes:
+            if self.has_written and self.sees_writes():
+                log.error(
+                    "a step has failed with uncommitted writes in db.session beside earlier ones, "
+                    "so its next commit stores them; commit before a step returns"
+                )
+        # An inherited transaction may hold writes that no event has shown.
+        elif self.has_written or not self.inherits_transaction or self.has_failed_statement:
             # The step's own outcome matters, and a lost connection has no transaction left.
             with contextlib.suppress(Exception):
                 self.session.rollback()
-        elif has_returned:
-            warn("a step has left writes in db.session, which a replay loses; commit before it returns")
+
+
+def _may_be_in_session(thread: int) -> bool:
+    """Reads the stack, because a query loads its rows after the session's method has returned."""
+    frame = sys._current_frames().get(thread)
+    return frame is None or any(
+        each.f_globals.get("__name__", "").startswith(("sqlalchemy.", __name__))
+        for each, _ in traceback.walk_stack(frame)
+    )
 
 
 _step: ContextVar[_Step | None] = ContextVar("flotilla.session_step", default=None)
@@ -102,31 +148,32 @@ def _guarded(base: Any) -> type:
     def get(session: Any, name: str) -> Any:
         if step := _step_on(session):
             step.take_turn()
-            step.has_written |= name in ("add", "add_all", "delete", "delete_all", "merge", "merge_all")
+            step.has_written |= name.startswith(_WRITING_METHODS) and name != "deleted"
+            step.has_connection |= name == "connection"
         return base.__getattribute__(session, name)
 
     def commit(session: Any) -> None:
-        if vars(session)[_TURNS].has_lost_writes:
-            raise WrongState("a failed step has rolled back an earlier step's writes; commit before a step returns")
         base.commit(session)
         if step := _step_on(session):
             step.end_turn()
 
     def rollback(session: Any) -> None:
         base.rollback(session)
-        if (step := _step_on(session)) and not step.inherits_writes:
+        if step := _step_on(session):
             step.end_turn()
 
     def close(session: Any) -> None:
         turns, step = vars(session)[_TURNS], _step_on(session)
         with turns.changed:
-            # Closing would detach the rows of steps that are still running.
-            if not turns.steps - {step}:
-                base.close(session)
-            elif step:
-                session.rollback()
-            else:
+            if not step and turns.steps:
+                # The context has ended before its steps.
                 turns.must_close = True
+                return
+            if any(each.threads for each in turns.steps if each is not step):
+                warn("a step has closed db.session, which detaches the rows of running steps; open a context in each")
+            base.close(session)
+            if step:
+                step.end_turn()
 
     members: dict[str, object]
     members = {"__getattribute__": get, "commit": commit, "rollback": rollback, "close": close, _TURNS: None}
@@ -170,12 +217,19 @@ def sharing(database: Any, session: Any) -> Iterator[None]:
 def _listen(engine: Any) -> None:
     if not (events := sys.modules["sqlalchemy.event"]).contains(engine, "after_cursor_execute", _note_statement):
         events.listen(engine, "after_cursor_execute", _note_statement)
+        events.listen(engine, "handle_error", _note_error)
+
+
+def _note_error(context: object) -> None:
+    if step := _step.get():
+        step.has_failed_statement = True
 
 
 def _note_statement(connection: Any, cursor: object, statement: str, *_: object) -> None:
-    if (step := _step.get()) and step.turns.holder is step and WRITE.search(statement) and connection.in_transaction():
+    if (step := _step.get()) and step.turns.holder is step and is_write(statement) and connection.in_transaction():
         step.turns.written.add(connection.get_transaction())
-        step.has_written = True
+        # A query may flush what an earlier step has left.
+        step.has_written |= not (step.inherits_writes and step.session._flushing)
 
 
 def _note_row(session: object, row: Any) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import functools
+import gc
 import inspect
 import sys
 import threading
@@ -11,8 +12,8 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
 
-from ._encoding import log
-from ._session_turns import WRITE, is_shared
+from ._encoding import log, warn
+from ._session_turns import is_shared, is_write
 
 
 class _Step:
@@ -44,6 +45,9 @@ _thread = threading.local()
 _uses: weakref.WeakKeyDictionary[Any, _Use] = weakref.WeakKeyDictionary()
 #: The session of each connection.
 _sessions: weakref.WeakKeyDictionary[Any, weakref.ref[Any]] = weakref.WeakKeyDictionary()
+#: The sessions and connections that have outlived a thread, so other code holds them.
+_survivors: weakref.WeakSet[Any] = weakref.WeakSet()
+_collecting = threading.Lock()
 
 
 def managed(function: Callable[[], Any], is_async: bool, name: str) -> Callable[[], Any]:
@@ -113,7 +117,7 @@ def _note_attached(session: Any, row: object) -> None:
 
 
 def _note_statement(connection: Any, cursor: object, statement: str, *_: object) -> None:
-    writes = _step.get() is not None and WRITE.search(statement) is not None
+    writes = _step.get() is not None and is_write(statement)
     writes = writes and not getattr(connection, "_is_autocommit_isolation", bool)()
     _note(connection, writes)
     if (session := _session_of(connection)) is not None:
@@ -184,3 +188,43 @@ def _call(function: Callable[[], Any], name: str) -> Any:
 async def _await(function: Callable[[], Any], name: str) -> Any:
     with _watching(name, is_async=True):
         return await function()
+
+
+def left_open() -> list[weakref.ref[Any]]:
+    """Returns the open connections of this thread's steps, except those that other code is known to hold."""
+    if not (used := vars(_thread).get("used")):
+        return []
+    return [each for each in used.keyrefs() if _may_be_private(each())]
+
+
+def _may_be_private(connection: Any) -> bool:
+    if getattr(connection, "closed", True):
+        return False
+    holder = connection if (session := _session_of(connection)) is None else session
+    return not is_shared(holder) and holder not in _survivors
+
+
+def starves_pool(connections: list[weakref.ref[Any]]) -> bool:
+    """Whether other code waits for the pool of one of these, and this thread has no known writes to lose."""
+    # Another thread may be changing a session.
+    with contextlib.suppress(Exception):
+        if any(_has_waiters(each()) for each in connections):
+            return not any(each.in_transaction() and _uses[each].writers for each in list(_thread.used))
+    return False
+
+
+def _has_waiters(connection: Any) -> bool:
+    try:
+        return bool(connection.engine.pool._pool.not_empty._waiters)
+    except AttributeError:
+        return False
+
+
+def release(connections: list[weakref.ref[Any]]) -> None:
+    """Frees the connections of a thread that has ended. Only the collector knows whether other code can reach them."""
+    warn("a step has left a SQLAlchemy connection open; close its session, or call remove() on a scoped_session")
+    with _collecting:
+        for generation in (1, 2):
+            if any(_may_be_private(each()) for each in connections):
+                gc.collect(generation)
+        _survivors.update(_session_of(found) or found for each in connections if (found := each()))

@@ -2,16 +2,19 @@
 
 import contextlib
 import queue
+import threading
+import weakref
 from collections import deque
 from collections.abc import Callable
-from typing import Protocol
+from typing import Any, Protocol
 
-from . import _django
+from . import _django, _sqlalchemy
 from ._daemons import StepThread
 from ._loop import log
 
 #: Further abandoned threads keep their slots.
 ABANDONED_MAX = 512
+_POLL_SECONDS = 0.25
 
 _Inbox = queue.SimpleQueue[Callable[[], None] | None]
 
@@ -146,8 +149,37 @@ class Threads:
 
 
 def _work(inbox: _Inbox) -> None:
-    while run := inbox.get():
+    while True:
+        connections = _sqlalchemy.left_open()
+        try:
+            run = inbox.get(timeout=_POLL_SECONDS if connections else None)
+        except queue.Empty:
+            if _sqlalchemy.starves_pool(connections) and _hand_over(connections, inbox):
+                break
+            continue
+        if run is None:
+            if connections:
+                _hand_over(connections, None)
+            break
         run()
         del run
     with contextlib.suppress(Exception):
         _django.close_connections()
+
+
+def _hand_over(connections: list[weakref.ref[Any]], inbox: _Inbox | None) -> bool:
+    """Starts a successor that frees the connections, because thread-local values last until this thread has ended."""
+    ending = threading.current_thread()
+
+    def succeed() -> None:
+        with contextlib.suppress(Exception):
+            ending.join()
+            _sqlalchemy.release(connections)
+        if inbox is not None:
+            _work(inbox)
+
+    try:
+        StepThread(target=succeed, name="flotilla-step", daemon=True).start()
+    except RuntimeError:
+        return False
+    return True

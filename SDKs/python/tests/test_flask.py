@@ -48,9 +48,8 @@ async def test_a_step_does_not_commit_the_writes_of_a_concurrent_one(app):
 
     @flotilla.step
     def note(text: str) -> None:
-        flask.g.text = text
         both.wait()
-        db.session.add(Note(text=flask.g.text))
+        db.session.add(Note(text=text))
         if text != "mailed":
             raise ValueError("declined")
         db.session.commit()
@@ -59,26 +58,98 @@ async def test_a_step_does_not_commit_the_writes_of_a_concurrent_one(app):
     assert notes == ["mailed"]
 
 
-async def test_a_step_that_has_only_read_leaves_no_transaction(app):
+async def test_concurrent_steps_share_g(app):
+    both = asyncio.Barrier(2)
+
     @flotilla.step
-    async def read() -> bool:
-        was_open = db.session().in_transaction()
-        db.session.execute(db.text("select * from note")).all()
-        return was_open
+    async def add(amount: int) -> int:
+        await both.wait()
+        flask.g.total += amount
+        return flask.g.total
 
     async def body():
-        assert [await read(), await read()] == [False, False]
+        flask.g.total = 0
+        assert max(await asyncio.gather(add(1), add(2))) == 3
 
     await notes_after(app, body)
 
 
-@pytest.mark.parametrize("how", ["add", "flush", "text"])
+async def test_a_row_that_a_step_has_read_stays_loaded(app):
+    rows = []
+
+    def load():
+        db.session.add(Note(text="open"))
+        db.session.commit()
+        rows.extend(Note.query)
+
+    await notes_after(app, step_of("def", load))
+    assert rows[0].text == "open"
+
+
+async def test_closing_detaches_rows_while_another_step_runs(app):
+    both = threading.Barrier(2, timeout=30)
+
+    @flotilla.step
+    def act(masks: bool) -> None:
+        both.wait()
+        if masks:
+            db.session.add(Note(text="ann"))
+            db.session.commit()
+            note = Note.query.one()
+            db.session.close()
+            note.text = "masked"
+            db.session.commit()
+        both.wait()
+
+    assert await notes_after(app, lambda: asyncio.gather(act(True), act(False))) == ["ann"]
+
+
+@pytest.mark.parametrize("state", ["has read", "has written", "has the connection", "is in a query"])
+async def test_a_step_takes_over_only_from_a_reader_that_does_other_work(app, monkeypatch, state):
+    holds, tried = threading.Event(), threading.Event()
+    monkeypatch.setattr(_session_turns, "_PATIENCE_SECONDS", 0)
+
+    def work(*_):
+        holds.set()
+        assert tried.wait(30)
+
+    @flotilla.step
+    def slow() -> None:
+        if state == "has written":
+            db.session.add(Note(text="open"))
+        elif state == "has the connection":
+            db.session.connection()
+        elif state == "is in a query":
+            db.event.listen(db.engine, "before_cursor_execute", work, once=True)
+        Note.query.count()
+        work()
+        Note.query.count()
+
+    @flotilla.step
+    async def read() -> bool:
+        await asyncio.to_thread(holds.wait, 30)
+        try:
+            return Note.query.count() >= 0
+        except flotilla.WrongState:
+            return False
+        finally:
+            tried.set()
+
+    async def body():
+        assert await asyncio.gather(slow(), read()) == [None, state == "has read"]
+
+    await notes_after(app, body)
+
+
+@pytest.mark.parametrize("how", ["add", "flush", "text", "raw"])
 async def test_the_next_step_can_commit_what_a_step_has_left(app, how):
     @flotilla.step
     def write() -> None:
         flask.g.has_written = True
         if how == "text":
             db.session.execute(db.text("insert into note values ('paid')"))
+        elif how == "raw":
+            db.session.connection().connection.cursor().execute("insert into note values ('paid')")
         else:
             db.session.add(Note(text="paid"))
         if how == "flush":
@@ -89,8 +160,13 @@ async def test_the_next_step_can_commit_what_a_step_has_left(app, how):
         if flask.g.has_written and is_due:
             db.session.commit()
 
+    @flotilla.step
+    def fail() -> None:
+        raise ValueError(Note.query.count())
+
     async def body():
         await write()
+        await asyncio.gather(fail(), return_exceptions=True)
         await commit(False)
         await commit(True)
 
@@ -166,9 +242,12 @@ async def test_concurrent_steps_store_exactly_what_they_commit(app, first, secon
 
 @pytest.mark.parametrize("kind", ["def", "async"])
 @pytest.mark.parametrize("writes", [False, True])
-async def test_a_failed_step_does_not_silently_drop_what_another_has_left(app, kind, writes):
+@pytest.mark.parametrize("rolls_back", [False, True])
+async def test_a_failed_step_does_not_drop_what_another_has_left(app, caplog, kind, writes, rolls_back):
     def act(text):
         session = db.session()
+        if rolls_back and text == "last":
+            session.rollback()
         if session.new and not writes and text == "bad":
             raise ValueError("declined")
         session.add(Note(text=text))
@@ -184,11 +263,9 @@ async def test_a_failed_step_does_not_silently_drop_what_another_has_left(app, k
         await asyncio.gather(step("bad"), return_exceptions=True)
         await step("last")
 
-    if writes:
-        with pytest.raises(flotilla.RunFailed, match="commit before"):
-            await notes_after(app, body)
-    else:
-        assert await notes_after(app, body) == ["first", "last"]
+    kept = set() if rolls_back else {"first", "bad"} if writes else {"first"}
+    assert set(await notes_after(app, body)) == kept | {"last"}
+    assert ("has failed with uncommitted writes" in caplog.text) == writes
 
 
 async def test_an_async_step_cannot_join_writes_that_another_holds_across_an_await(app):
@@ -244,7 +321,7 @@ async def test_a_change_is_retried_if_its_value_went_stale_during_the_wait(app, 
 
     @flotilla.step
     def first() -> None:
-        note = Note.query.one()
+        db.session.add(note := Note.query.one())
         holds.set()
         assert waits.wait(30)
         note.text += "b"

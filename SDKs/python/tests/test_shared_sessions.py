@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import gc
+import threading
 
 import pytest
 import sqlalchemy
@@ -137,7 +139,10 @@ async def run_plain(*bodies):
 
 
 @pytest.mark.parametrize("kind", [orm.Session, sqlalchemy.Connection])
-@pytest.mark.parametrize("earlier", [None, "select 1", "insert into notes values ('earlier')"])
+@pytest.mark.parametrize(
+    "earlier",
+    [None, "select 1", "select 'call me' /* drop it */ -- or update it", "insert into notes values ('earlier')"],
+)
 async def test_a_plain_step_is_rolled_back_unless_another_has_written(session, caplog, kind, earlier):
     @flotilla.step
     def begin() -> None:
@@ -164,3 +169,30 @@ async def test_a_plain_step_rolls_back_only_its_own_writes_on_its_thread(session
     bodies = [lambda: rows.extend(shared.query(Note)), lambda: WRITES[write](shared, rows[0]), lambda: None]
     await run_plain(*bodies[: 2 if writer_fails else 3])
     assert (committed(session) == {"old"}) == writer_fails
+
+
+@pytest.mark.parametrize("stays_open", [False, True])
+def test_the_threads_of_other_runs_do_not_exhaust_the_pool(tmp_path, request, stays_open):
+    engine = sqlalchemy.create_engine(f"sqlite:///{tmp_path}/shop", pool_size=1, max_overflow=0, pool_timeout=10)
+    session, reads = orm.scoped_session(orm.sessionmaker(engine)), threading.Semaphore(0)
+    request.addfinalizer(engine.dispose)
+    request.addfinalizer(gc.enable)
+    gc.disable()
+
+    @flotilla.step
+    def read(is_last: bool) -> None:
+        session.execute(sqlalchemy.text("select 1")).all()
+        if is_last:
+            session.remove()
+        reads.release()
+
+    @flotilla.workflow
+    async def order(is_last: bool) -> None:
+        await read(is_last)
+        if stays_open and not is_last:
+            await asyncio.sleep(3600)
+
+    with flotilla.BlockingNode([order], memory=True) as node:
+        node.start(order, False)
+        assert reads.acquire(timeout=30)
+        node.start(order, True).result()
