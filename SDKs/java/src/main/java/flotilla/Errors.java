@@ -47,13 +47,22 @@ final class Errors {
     private final Map<Class<?>, ExceptionType<?>> byClass = new HashMap<>();
 
     Errors(Values values, List<Definition> definitions) {
-        this.values = values;
         for (Definition definition : definitions) {
             if (definition instanceof ExceptionType<?> type) {
                 Check.that(byName.put(type.name(), type) == null, "two exception types are named " + type.name());
                 byClass.put(type.type, type);
             }
         }
+        this.values = byClass.isEmpty() ? values : values.inside(this);
+    }
+
+    boolean covers(Class<?> type) {
+        return !FlotillaException.class.isAssignableFrom(type) && byClass.keySet().stream().anyMatch(base -> base.isAssignableFrom(type));
+    }
+
+    Json recordWithCauses(Throwable error) {
+        ExceptionType<?> type = typeOf(error);
+        return Json.object("type", type.name(), "value", withCauses(value(type, error, false), type, error));
     }
 
     Json describe(Throwable error) {
@@ -401,7 +410,7 @@ final class Errors {
         return copy(ForeignErrors.localized(cause.get("value"), message, type, values), type);
     }
 
-    private RuntimeException cause(Json cause) {
+    RuntimeException cause(Json cause) {
         Json value = cause.get("value");
         boolean isMarked = !value.get("$base").isNull();
         ExceptionType<?> type = byName.get(baseName(cause));

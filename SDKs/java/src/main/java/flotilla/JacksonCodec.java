@@ -112,6 +112,10 @@ public final class JacksonCodec implements JsonCodec {
                 return fromData.apply(readKey(key, data));
             }
         });
+        return with(module);
+    }
+
+    JacksonCodec with(SimpleModule module) {
         return new JacksonCodec(mapper.copy().registerModule(module));
     }
 
@@ -327,7 +331,7 @@ public final class JacksonCodec implements JsonCodec {
     }
 
     /** Debian 12's jackson-core takes every integer of 19 digits to be too large for a long. */
-    private static final class LongParser extends JsonParserDelegate {
+    static final class LongParser extends JsonParserDelegate {
         LongParser(JsonParser parser) {
             super(parser);
         }
@@ -403,7 +407,7 @@ public final class JacksonCodec implements JsonCodec {
         }
     }
 
-    private static final class JsonReader extends JsonDeserializer<Json> {
+    static final class JsonReader extends JsonDeserializer<Json> {
         @Override
         public Json deserialize(JsonParser in, DeserializationContext context) throws IOException {
             var text = new StringWriter();

@@ -260,8 +260,13 @@ final class RoundTrip {
             boolean isSame = definesEquals(type) ? a.equals(b) : a instanceof Throwable || text(a).equals(text(b));
             return isSame && !JdkValues.hidesState(a, b) ? JdkValues.ofEqual(a, b) : JdkValues.ofUnequal(a, b);
         }
-        return type == b.getClass() ? fields(a, b, seen).orWorse(ofAnonymous(a, b), "")
+        return type == b.getClass() ? fields(a, b, seen).orWorse(ofAnonymous(a, b), "").orWorse(messages(a, b), "")
                 : replacement(a, b).orWorse(lostDigits(a, b), "");
+    }
+
+    private static Difference messages(Object a, Object b) {
+        if (!(a instanceof Throwable error) || Errors.message(error).equals(Errors.message((Throwable) b))) return Difference.NONE;
+        return new Difference(Severity.IGNORED, "", "its copy has another message; add a converter for its class");
     }
 
     /** Compares the decimals of a value whose parts cannot be paired with those of its copy. */

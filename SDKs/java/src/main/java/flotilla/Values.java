@@ -43,6 +43,16 @@ final class Values {
         jackson = codec instanceof JacksonCodec own ? own : null;
     }
 
+    /** Returns the values for the members of exceptions. */
+    Values inside(Errors errors) {
+        try {
+            return jackson == null ? this : new Values(new HeldErrors(errors, this).addedTo(jackson));
+        } catch (IllegalStateException e) {
+            // A subclass of ObjectMapper may refuse to be copied.
+            return this;
+        }
+    }
+
     /** For a payload, which the library validates. */
     private byte[] encode(Object value, TypeRef<?> type) {
         byte[] json;

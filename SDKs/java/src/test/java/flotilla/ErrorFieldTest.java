@@ -13,6 +13,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import org.junit.jupiter.api.Test;
 
@@ -42,6 +43,35 @@ class ErrorFieldTest {
 
         Blocked() {
             super("blocked \ud83d");
+        }
+    }
+
+    private static final class Missing extends Refused {
+        final String sku;
+
+        Missing(String sku) {
+            super("no " + sku);
+            this.sku = sku;
+        }
+    }
+
+    private static final class Prefixed extends RuntimeException {
+        Prefixed(String sku) {
+            super("no " + sku);
+        }
+    }
+
+    private record Row(Missing error) {}
+
+    private static final class Batch extends Refused {
+        List<Missing> all;
+        Map<String, Row> rows;
+        Throwable first;
+        Prefixed prefixed;
+        IllegalStateException unregistered;
+
+        Batch() {
+            super("batch");
         }
     }
 
@@ -117,6 +147,43 @@ class ErrorFieldTest {
             assertEquals(CardCode.EXPIRED, carried(base, REFUSED).code);
             assertEquals(CardCode.STOLEN, ((Blocked) carried(error, REFUSED)).reason);
             assertEquals(List.of(), lines.all.stream().filter(line -> line.contains("not recorded")).toList());
+        }
+    }
+
+    @Test
+    void aRegisteredExceptionInAFieldComesBackAsItself() {
+        var error = new Batch();
+        error.all = List.of(new Missing("q"));
+        error.rows = Map.of("a", new Row(new Missing("q")));
+        error.first = new Missing("q").initCause(new Refused("why"));
+        error.unregistered = new IllegalStateException("state");
+        try (var lines = new Fixtures.Lines()) {
+            var copy = (Batch) carried(error, REFUSED);
+            for (Throwable held : List.of(copy.all.get(0), copy.rows.get("a").error, copy.first)) {
+                assertEquals("no q", held.getMessage());
+                assertEquals("q", assertInstanceOf(Missing.class, held).sku);
+            }
+            assertInstanceOf(Refused.class, copy.first.getCause());
+            assertEquals("state", copy.unregistered.getMessage());
+            assertEquals(List.of(), lines.all.stream().filter(line -> line.contains("the field")).toList());
+        }
+    }
+
+    @Test
+    void anExceptionThatHoldsItselfKeepsItsOtherFields() {
+        var error = new Batch();
+        error.first = error;
+        error.detail = "kept";
+        assertEquals("kept", carried(error, REFUSED).detail);
+    }
+
+    @Test
+    void anUnregisteredExceptionWhoseMessageChangesInAFieldIsLogged() {
+        var error = new Batch();
+        error.prefixed = new Prefixed("q");
+        try (var lines = new Fixtures.Lines()) {
+            carried(error, REFUSED);
+            assertContains("another message", lines.all.toString());
         }
     }
 }
