@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from . import _django, _sqlalchemy
+from . import _django, _peewee, _sqlalchemy
 from ._daemons import StepThread
 from ._loop import log
 
@@ -165,6 +165,7 @@ def _work(inbox: _Inbox) -> None:
         del run
     with contextlib.suppress(Exception):
         _django.close_connections()
+    _peewee.close_connections()
 
 
 def _hand_over(connections: list[weakref.ref[Any]], inbox: _Inbox | None) -> bool:
