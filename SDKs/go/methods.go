@@ -15,6 +15,7 @@ const alteredDepthMax = 6
 const (
 	presenceAdvice = "make its JSON tell such values apart, as a pointer with omitempty does"
 	timeAdvice     = "write the whole time with its offset, as time.RFC3339Nano does, or convert it beforehand"
+	hiddenAdvice   = `write that field in full, or tag it json:"-" if it is a cache`
 	elementsAdvice = "keep all its elements and keys"
 	valueAdvice    = "write it in full, or round, sort or normalize it beforehand"
 )
@@ -33,7 +34,6 @@ func findAltered(a, b reflect.Value, depth int) (path, advice string) {
 		return "", ""
 	}
 	switch t := a.Type(); {
-	case !a.CanInterface():
 	case t.Kind() == reflect.Struct && t.ConvertibleTo(typeOf[time.Time]()):
 		one, other := a.Convert(typeOf[time.Time]()).Interface().(time.Time), b.Convert(typeOf[time.Time]()).Interface().(time.Time)
 		_, offset := one.Zone()
@@ -47,16 +47,7 @@ func findAltered(a, b reflect.Value, depth int) (path, advice string) {
 	}
 	switch a.Kind() {
 	case reflect.Struct:
-		for i := 0; i < a.NumField(); i++ {
-			// Unexported fields may be caches. Booleans count, because optional values mark their presence with them.
-			field := a.Type().Field(i)
-			if (isEncoded(field) || field.Type.Kind() == reflect.Bool) && !isLeftOut(a.Type(), field) {
-				if path, advice := findAltered(a.Field(i), b.Field(i), depth+1); advice != "" {
-					return "." + field.Name + path, advice
-				}
-			}
-		}
-		return "", ""
+		return findAlteredField(addressable(a), addressable(b), depth+1)
 	case reflect.Pointer, reflect.Interface:
 		if a.IsNil() || b.IsNil() {
 			return "", adviceIf(a.IsNil() != b.IsNil(), presenceAdvice)
@@ -73,7 +64,45 @@ func findAltered(a, b reflect.Value, depth int) (path, advice string) {
 	case reflect.Float32, reflect.Float64:
 		return "", adviceIf(a.Float() != b.Float() && !(math.IsNaN(a.Float()) && math.IsNaN(b.Float())), valueAdvice)
 	}
-	return "", adviceIf(a.CanInterface() && a.Interface() != b.Interface(), valueAdvice)
+	return "", adviceIf(a.Interface() != b.Interface(), valueAdvice)
+}
+
+func findAlteredField(a, b reflect.Value, depth int) (path, advice string) {
+	for i := 0; i < a.NumField(); i++ {
+		field := a.Type().Field(i)
+		if isLeftOut(a.Type(), field) {
+			continue
+		}
+		one, other := exposed(a.Field(i)), exposed(b.Field(i))
+		// Optional values mark their presence with an unexported boolean.
+		isPublic := isEncoded(field) || field.Type.Kind() == reflect.Bool
+		if !isPublic && one.IsZero() {
+			continue
+		}
+		if path, advice = findAltered(one, other, depth); advice != "" && !isPublic {
+			path, advice = "", hiddenAdvice
+		}
+		if advice != "" && (advice != hiddenAdvice || !comparesEqual(a, b)) {
+			return "." + field.Name + path, advice
+		}
+	}
+	return "", ""
+}
+
+// comparesEqual asks a type's own comparison, because a decimal has several forms of one value.
+func comparesEqual(a, b reflect.Value) bool {
+	for name, same := range map[string]any{"Equal": true, "Cmp": 0, "Compare": 0} {
+		method := a.Addr().MethodByName(name)
+		if !method.IsValid() || method.Type().NumIn() != 1 || method.Type().NumOut() == 0 {
+			continue
+		}
+		for _, other := range []reflect.Value{b, b.Addr()} {
+			if other.Type() == method.Type().In(0) && method.Call([]reflect.Value{other})[0].Interface() == same {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func findAlteredElement(a, b reflect.Value, depth int) (path, advice string) {

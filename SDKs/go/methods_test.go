@@ -111,3 +111,23 @@ func TestAnotherFormOfTheSameValueIsNotLogged(t *testing.T) {
 	}{map[time.Time]time.Time{time.Now(): time.Now()}, []net.IP{{127, 0, 0, 1}}, new(big.Rat), []byte("[ 1 ]")}
 	logsChange(t, value, value, "own methods", 0)
 }
+
+// hiding writes none of its fields.
+type hiding[T any] struct {
+	part  T
+	cache string `json:"-"`
+}
+
+func (hiding[T]) MarshalJSON() ([]byte, error) { return []byte("1"), nil }
+func (*hiding[T]) UnmarshalJSON([]byte) error  { return nil }
+
+type scaled struct{ hiding[int] }
+
+func (scaled) Cmp(scaled) int { return 0 }
+
+func TestAnUnexportedFieldThatMethodsDropIsLoggedOnce(t *testing.T) {
+	equal(t, strings.Count(logOfResult(t, hiding[string]{part: "EUR"}), ".part; "), 1)
+	equal(t, strings.Count(logOfResult(t, hiding[[]int]{part: []int{3}}), ".part; "), 1)
+	equal(t, strings.Count(logOfResult(t, hiding[int]{cache: "text"}), "own methods"), 0)
+	equal(t, strings.Count(logOfResult(t, scaled{hiding[int]{part: 2}}), "own methods"), 0)
+}
