@@ -72,6 +72,7 @@ class _LoopThread:
         self._opener: int | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: StepThread | None = None
+        self._finalizer: Any = None
         self._process = 0
         self._is_closed = False
         self._done = asyncio.Event()
@@ -116,6 +117,8 @@ class _LoopThread:
         return self._loop
 
     def _start(self) -> None:
+        # The new greenlet would otherwise see the loop of an async view, and refuse to run its own.
+        _greenlets.separate_loops()
         loop, done = asyncio.new_event_loop(), asyncio.Event()
         own_loops.add(loop)
         # A few stuck calls of `to_thread` would fill the default pool. The import fails if the exit has begun.
@@ -151,14 +154,19 @@ class _LoopThread:
             self.close()
 
     def _end(self) -> None:
-        if self._loop is None:
+        loop, self._loop = self._loop, None
+        if loop is None:
             return
         atexit.unregister(self._close_at_exit)
         _nodes.discard(self._client)
-        self._finalizer.cancel()
-        self._loop.call_soon_threadsafe(self._done.set)
-        self._loop = None
-        if self._thread is not None and self._thread.is_alive():
+        # A failed open may leave no finalizer, a closed loop or an unstarted thread.
+        if self._finalizer is not None:
+            self._finalizer.cancel()
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(self._done.set)
+        if self._thread is None or self._thread.ident is None:
+            loop.close()
+        elif self._thread.is_alive():
             # A step that ignores its cancellation must not block the caller.
             self._thread.wait(_JOIN_SECONDS)
 

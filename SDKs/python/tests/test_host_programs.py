@@ -695,3 +695,38 @@ def test_a_call_from_a_forked_child_of_a_step_raises_stopped(tmp_path):
     """
     finished = python(program, tmp_path)
     assert finished.stdout == "stopped\n", finished.stderr
+
+
+def test_a_node_opens_under_gevent_while_an_async_view_runs(tmp_path):
+    program = """
+        from gevent import monkey
+        monkey.patch_all()
+        import asyncio, flotilla
+
+        node = flotilla.BlockingNode([], memory=True)
+        print(asyncio.run(asyncio.to_thread(node.count_runs)), node.count_runs())
+    """
+    finished = python(program, tmp_path)
+    assert finished.stdout == "0 0\n", finished.stderr
+
+
+@pytest.mark.parametrize("broken", ["_blocking.StepThread.start", "_blocking.weakref", "_session.Host"])
+def test_a_call_after_a_failed_open_tries_again(broken, monkeypatch):
+    node = flotilla.BlockingNode([], memory=True)
+    with monkeypatch.context() as patch:
+        patch.setattr(f"flotilla.{broken}", None)
+        with pytest.raises(Exception, match="NoneType"):
+            node.open()
+    assert node.count_runs() == 0
+    node.close()
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_a_call_tries_again_if_the_loop_has_closed_during_the_open(monkeypatch):
+    node = flotilla.BlockingNode([], memory=True)
+    with monkeypatch.context() as patch:
+        patch.setattr("flotilla._blocking.StepThread.start", lambda _: node._thread._loop.close())
+        with pytest.raises(RuntimeError, match="closed"):
+            node.open()
+    assert node.count_runs() == 0
+    node.close()
