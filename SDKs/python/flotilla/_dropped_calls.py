@@ -2,11 +2,14 @@
 
 import dis
 import functools
+import inspect
 import sys
 import weakref
+from collections.abc import Coroutine
 from types import CodeType, FrameType
+from typing import Any
 
-from ._encoding import warn
+from ._encoding import log, warn
 from ._execution import running
 
 _DISCARDS = ("POP_TOP", "POP_JUMP", "JUMP_IF", "TO_BOOL", "UNARY_NOT")
@@ -38,6 +41,22 @@ def expects_result(code: CodeType, offset: int, name: str) -> bool:
         for at, each in enumerate(instructions)
         if "LOAD_FAST" in each.opname and store.argval in each.argrepr.split(", ")
     )
+
+
+class _Name(str):
+    """Python formats a coroutine's name to warn that it was never awaited. A weak reference also sees cancellations."""
+
+    def __format__(self, specification: str) -> str:
+        if sys._getframe(1).f_code.co_name == "_warn_unawaited_coroutine":
+            log.error("step '%s' was never awaited, and does not run; await it, or pass its .function", str(self))
+        return super().__format__(specification)
+
+
+def logged(call: Coroutine[Any, Any, Any], name: str) -> Coroutine[Any, Any, Any]:
+    """Makes a call outside workflows log an error if it is never awaited."""
+    if inspect.iscoroutine(call):
+        call.__qualname__ = _Name(name)
+    return call
 
 
 def watch(call: object, name: str, caller: FrameType) -> object:

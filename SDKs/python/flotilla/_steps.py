@@ -171,15 +171,15 @@ class Step(Generic[P, R]):
             # Starlette takes a step for a plain function, and would drop the coroutine.
             run = sys.modules["anyio"].from_thread.run
             return run(functools.partial(self.function, *args, **kwargs))  # type: ignore[no-any-return]
+        if caller == "asyncio.events" and loop is not None and not self._is_async and not asyncio.current_task():
+            # Nothing awaits a callback of the loop.
+            return self.function(*args, **kwargs)  # type: ignore[no-any-return]
         # A plain function cannot await, and may not know that it runs on an event loop.
         attempt = current.get() if self._is_async or loop is not None else None
         if attempt is None or attempt.is_answered or _can_await(sys._getframe(1)):
             if loop is not None and not self._is_async and not self._expects_result(sys._getframe(1)):
-                nested = self._call_nested(args, kwargs, None)
-                nested.__qualname__ = self.name  # type: ignore[attr-defined]
-                return nested
-            plain: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
-            return plain
+                return _dropped_calls.logged(self._call_nested(args, kwargs, None), self.name)
+            return _dropped_calls.logged(self.function(*args, **kwargs), self.name)
         calls = attempt.nested_calls = attempt.nested_calls or NestedCalls()
         key = object()
         call = self._call_nested(args, kwargs, lambda: calls.pop(key, None))

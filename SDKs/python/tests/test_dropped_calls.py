@@ -134,3 +134,25 @@ async def test_a_plain_helper_of_a_view_can_hand_on_calls_to_await():
         return calls
 
     assert await asyncio.gather(*prepare(), (lambda: double(4))()) == [2, 4, 6, 8]
+
+
+async def test_a_def_step_runs_as_a_callback_of_the_loop():
+    sent = []
+    asyncio.get_running_loop().call_soon(flotilla.step(lambda text: sent.append(text)), "hello")
+    await asyncio.sleep(0)
+    assert sent == ["hello"]
+
+
+@pytest.mark.parametrize("step", [echo, flotilla.step(lambda value: value, name="echo")])
+async def test_a_call_outside_workflows_is_logged_only_if_it_is_dropped(step, caplog):
+    step(1).close()
+    (task := asyncio.create_task(step(2))).cancel()
+    await asyncio.wait([task])
+    with pytest.raises(asyncio.CancelledError):
+        task.result()
+    del task
+    await asyncio.sleep(0)
+    assert (await step(3), caplog.messages) == (3, [])
+    step(4)
+    assert [each.levelname for each in caplog.records] == ["ERROR"]
+    assert "step 'echo'" in caplog.text
