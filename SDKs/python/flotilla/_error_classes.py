@@ -571,4 +571,7 @@ def _hints(kind: type) -> dict[str, Any]:
     for source in (inspect.getattr_static(kind, "__init__"), kind):
         with contextlib.suppress(Exception):
             hints |= typing.get_type_hints(source)
+            if inspect.isfunction(source):
+                stored = _error_defaults.stored_parameters(source).items()
+                hints = {name: hints[parameter] for name, parameter in stored if parameter in hints} | hints
     return hints

@@ -24,18 +24,26 @@ def _stored_defaults(constructor: types.FunctionType) -> dict[str, object]:
     names = constructor.__code__.co_varnames[: constructor.__code__.co_argcount]
     defaults = dict(zip(reversed(names), reversed(constructor.__defaults__ or ()), strict=False))
     defaults |= constructor.__kwdefaults__ or {}
-    found: dict[str, object] = {}
+    stored = stored_parameters(constructor)
+    return {name: value for name, value in defaults.items() if stored.get(name) == name and name[0] != "_"}
+
+
+@functools.lru_cache(maxsize=1_024)
+def stored_parameters(constructor: types.FunctionType) -> dict[str, str]:
+    """Returns the parameter that each attribute takes unchanged, as in `self.price = amount`."""
+    found: dict[str, str] = {}
+    assigned: set[str] = set()
     loaded: list[str] = []
     for operation, name in _unconditional(constructor):
         if operation == "LOAD_FAST":
             loaded.append(name)
             continue
         if operation == "STORE_FAST":
-            defaults.pop(name, None)
-        if operation == "STORE_ATTR" and loaded == [name, "self"] and name in defaults:
-            found[name] = defaults[name]
+            assigned.add(name)
+        if operation == "STORE_ATTR" and loaded[1:] == ["self"] and loaded[0] not in assigned:
+            found[name] = loaded[0]
         loaded = []
-    return {name: value for name, value in found.items() if name[0] != "_"}
+    return found
 
 
 def _unconditional(function: types.FunctionType) -> Iterator[tuple[str, str]]:

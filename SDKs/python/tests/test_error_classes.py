@@ -837,3 +837,13 @@ async def test_the_attributes_of_a_restored_error_can_be_dumped_as_json():
             return json.loads(json.dumps(vars(error)))["reason"]
 
     assert await result_of(pay) == "no funds"
+
+
+async def test_an_attribute_takes_the_annotation_of_the_parameter_that_it_stores():
+    @flotilla.error
+    class TooDear(Exception):
+        def __init__(self, p: Decimal):
+            self.price = p
+
+    assert [each.price for each in await caught(lambda: TooDear(Decimal("1.5")))] == [Decimal("1.5")] * 2
+    assert flotilla._error_classes.restore({"type": "TooDear", "value": {"price": "1.5"}})[0].price == "1.5"
