@@ -39,6 +39,10 @@ class _Change(NamedTuple):
     is_equal: bool = False
 
 
+#: pydantic rejects a key of the JSON.
+_UNREAD_KEY = _Change("", "", True)
+
+
 class Codec:
     """A declared type. `what` names its values in messages.
 
@@ -117,6 +121,9 @@ class Codec:
                 if _is_exact(remaining := self._change(value, by_name)):
                     both = by_name if is_internal else encode(_pydantic.merged(parse(payload), parse(by_name)))
                     payload, change = both if _is_exact(self._change(value, both)) else by_name, remaining
+            # Other values may only be read as JSON.
+            if is_internal and change is _UNREAD_KEY:
+                change = next(_unreadable_keys(value, "", Visits()), change)
         if change is None:
             return payload, not self._discards
         place = f" at {change.path.lstrip('.')}" if change.path else ""
@@ -140,7 +147,7 @@ class Codec:
             if self._must_decode:
                 return _Change("", f"it does not decode: {error}")
             # Its reader reports that. A run pauses, and continues once the annotation is fixed.
-            return _Change("", "", True)
+            return _UNREAD_KEY if ".[key]" in str(error) else _Change("", "", True)
         if not self._has_bytes and are_same_builtins(value, back):
             return None
         is_equal = False
@@ -279,6 +286,16 @@ def _judged(changes: Iterable[_Change], owner: Any, name: str = "") -> Iterator[
         elif issubclass(kind, other) and (field := getattr(owner, "__dataclass_fields__", {}).get(name)):
             is_declared = is_declared or not field.compare
         yield _Change(change.path, change.text, is_declared)
+
+
+def _unreadable_keys(value: object, path: str, seen: Visits) -> Iterator[_Change]:
+    """Finds the keys that pydantic writes, but that no annotation reads."""
+    if seen.is_first(value, value):
+        items = dict(enumerate(value)) if isinstance(value, _SEQUENCES) else members_of(value) or {}
+        for key, item in (value if isinstance(value, Mapping) else items).items():
+            if key is None or isinstance(key, tuple):
+                yield _Change(path, "it has a tuple or None as a key; use a string, or a list of pairs")
+            yield from _unreadable_keys(item, f"{path}.{key}", seen)
 
 
 def _has_repeated_key(mapping: Any) -> bool:

@@ -478,10 +478,11 @@ def composites(kinds):
     def mapping(declared, actual):
         value = actual()
         value["a"] = 1
-        return declared, st.just(value)
+        # A bare mapping would read the other members of a union as plain JSON.
+        return declared[str] if declared is collections.Counter else declared[str, int], st.just(value)
 
     return st.one_of(
-        st.builds(mapping, mappings, mappings).map(lambda item: (item[0] | dict, item[1])),
+        st.builds(mapping, mappings, mappings).map(lambda item: (item[0] | dict[str, int], item[1])),
         st.sampled_from([Markup, str, str | Markup]).map(lambda hint: (hint, st.builds(Markup, st.text()))),
         st.just((Page, st.builds(Page, st.lists(st.sampled_from([True, 1, 1.0, Charge.CAPTURED, Size.SMALL]))))),
         keys.map(lambda item: (set[item[0]] | frozenset[item[0]], st.frozensets(item[1], max_size=3))),
@@ -723,6 +724,7 @@ def test_a_converter_may_drop_a_cache_but_not_retype_a_nested_slot():
     [
         (float, 2**60 + 1),
         (dict[str, int], {1: 5}),
+        (dict | dict[int, bool], {0: True}),
         (dict[str, Any], {"a": b"hi"}),
         (dict[str, list], {"a": [b"hi"]}),
         (tuple[str, Page], ("", Page([b"hi"]))),
@@ -829,3 +831,13 @@ def test_the_longest_timedelta_comes_back() -> None:
 def test_a_datetime_that_is_read_as_a_date_is_named_as_the_cause():
     with pytest.raises(ValueError, match="expected date, found a datetime; annotate it as datetime"):
         decoder(date)("2026-01-02T03:04:05")
+
+
+@pytest.mark.parametrize(("hint", "key"), [(tuple[int, int], (1, 2)), (int | None, None)])
+async def test_a_key_that_its_model_cannot_read_is_refused(hint, key):
+    grid = pydantic.create_model("Grid", cells=(dict[hint, int], ...))
+    value = [grid(cells={key: 3})]
+    with pytest.raises(flotilla.Unencodable, match=r"cells.*use a string"):
+        Codec(list[grid]).encode(value, is_internal=True)
+    with pytest.raises(flotilla.RunFailed, match="use a string"):
+        await result_of(returning(list[grid], value, []))
