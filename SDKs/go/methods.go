@@ -82,7 +82,7 @@ func findAlteredField(a, b reflect.Value, depth int) (path, advice string) {
 		if path, advice = findAltered(one, other, depth); advice != "" && !isPublic {
 			path, advice = "", hiddenAdvice
 		}
-		if advice != "" && (advice != hiddenAdvice || !comparesEqual(a, b)) {
+		if advice != "" && (advice != hiddenAdvice || !holds(func() bool { return comparesEqual(a, b) })) {
 			return "." + field.Name + path, advice
 		}
 	}

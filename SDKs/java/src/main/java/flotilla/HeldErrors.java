@@ -3,9 +3,11 @@ package flotilla;
 import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.core.JsonParser;
 import com.fasterxml.jackson.databind.BeanDescription;
+import com.fasterxml.jackson.databind.BeanProperty;
 import com.fasterxml.jackson.databind.DeserializationConfig;
 import com.fasterxml.jackson.databind.DeserializationContext;
 import com.fasterxml.jackson.databind.JsonDeserializer;
+import com.fasterxml.jackson.databind.JsonMappingException;
 import com.fasterxml.jackson.databind.JsonSerializer;
 import com.fasterxml.jackson.databind.SerializationConfig;
 import com.fasterxml.jackson.databind.SerializerProvider;
@@ -15,6 +17,7 @@ import com.fasterxml.jackson.databind.jsontype.TypeSerializer;
 import com.fasterxml.jackson.databind.module.SimpleModule;
 import com.fasterxml.jackson.databind.ser.BeanSerializer;
 import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
+import com.fasterxml.jackson.databind.ser.ContextualSerializer;
 import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
@@ -28,6 +31,8 @@ final class HeldErrors {
     private static final int DEPTH_MAX = 3;
 
     private final ThreadLocal<List<Throwable>> holders = ThreadLocal.withInitial(ArrayList::new);
+    /** Set until the outermost held exception is written. Its other parts would multiply the cost of a cycle. */
+    private final ThreadLocal<Boolean> isTooDeep = new ThreadLocal<>();
     private final Errors errors;
     private final Values plain;
 
@@ -52,6 +57,7 @@ final class HeldErrors {
 
     /** Returns the members that older workers and other languages read. */
     private Json members(Throwable error) {
+        if (isTooDeep.get() != null) return Json.object("message", Errors.message(error));
         try {
             return plain.json(error).with("stackTrace", null).with("cause", null).with("suppressed", null);
         } catch (FlotillaException e) {
@@ -59,7 +65,7 @@ final class HeldErrors {
         }
     }
 
-    private final class Writer extends JsonSerializer<Throwable> {
+    private final class Writer extends JsonSerializer<Throwable> implements ContextualSerializer {
         private final BeanSerializer usual;
 
         Writer(BeanSerializer usual) {
@@ -69,14 +75,27 @@ final class HeldErrors {
         @Override
         public void serialize(Throwable error, JsonGenerator out, SerializerProvider provider) throws IOException {
             List<Throwable> outer = holders.get();
-            if (outer.size() == DEPTH_MAX || outer.stream().anyMatch(one -> one == error)) throw new IOException("too deep");
+            if (outer.size() == DEPTH_MAX || outer.stream().anyMatch(one -> one == error)) isTooDeep.set(true);
+            if (isTooDeep.get() != null) throw new IOException("too deep");
             outer.add(error);
             try {
-                out.writeRawValue(members(error).with(MEMBER, errors.recordWithCauses(error)).toString());
+                Json thrown = errors.recordWithCauses(error);
+                if (isTooDeep.get() != null && outer.size() > 1) throw new IOException("too deep");
+                out.writeRawValue(members(error).with(MEMBER, thrown).toString());
             } finally {
                 outer.remove(outer.size() - 1);
-                if (outer.isEmpty()) holders.remove();
+                if (outer.isEmpty()) {
+                    holders.remove();
+                    isTooDeep.remove();
+                }
             }
+        }
+
+        /** A property's annotations may exclude members. */
+        @Override
+        public JsonSerializer<?> createContextual(SerializerProvider provider, BeanProperty property) throws JsonMappingException {
+            JsonSerializer<?> annotated = usual.createContextual(provider, property);
+            return annotated == usual ? this : annotated;
         }
 
         @Override

@@ -10,8 +10,10 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
 import java.math.BigDecimal;
 import java.math.BigInteger;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -61,12 +63,24 @@ class ErrorFieldTest {
         }
     }
 
+    private static final class Denied extends Refused {
+        public String token = "secret";
+
+        Denied() {
+            super("denied");
+        }
+    }
+
+    private record Masked(@JsonIgnoreProperties("token") Denied error) {}
+
     private record Row(Missing error) {}
 
     private static final class Batch extends Refused {
         List<Missing> all;
         Map<String, Row> rows;
         Throwable first;
+        List<Batch> parts;
+        Masked masked;
         Prefixed prefixed;
         IllegalStateException unregistered;
 
@@ -185,5 +199,23 @@ class ErrorFieldTest {
             carried(error, REFUSED);
             assertContains("another message", lines.all.toString());
         }
+    }
+
+    @Test
+    void exceptionsThatPointBackAtTheirBatchAreRecorded() {
+        var error = new Batch();
+        error.parts = new ArrayList<>();
+        for (int i = 0; i < 30; i++) {
+            error.parts.add(new Batch());
+            error.parts.get(i).first = error;
+        }
+        assertEquals(30, ((Batch) carried(error, REFUSED)).parts.size());
+    }
+
+    @Test
+    void aMemberThatItsPropertyExcludesIsNotRecorded() {
+        var error = new Batch();
+        error.masked = new Masked(new Denied());
+        assertEquals(-1, new Errors(new Values(new JacksonCodec()), List.of(REFUSED)).describe(error).toString().indexOf("secret"));
     }
 }
