@@ -13,6 +13,7 @@ from ._encoding import log, warn
 from ._execution import running
 
 _DISCARDS = ("POP_TOP", "POP_JUMP", "JUMP_IF", "TO_BOOL", "UNARY_NOT")
+_OPERANDS = ("LOAD_CONST", "LOAD_SMALL_INT", "LOAD_FAST", "LOAD_FAST_BORROW", "LOAD_DEREF", "LOAD_GLOBAL")
 _READS = (*_DISCARDS, "COMPARE_OP", "FORMAT_", "BINARY_", "GET_ITER", "UNPACK_SEQUENCE")
 
 
@@ -26,8 +27,8 @@ def expects_result(code: CodeType, offset: int, name: str) -> bool:
         return (place := instruction.positions) and (place.lineno, place.col_offset)
 
     def is_read(at: int) -> bool:
-        if instructions[at].opname in ("LOAD_CONST", "LOAD_SMALL_INT"):
-            at += 1
+        if instructions[at].opname in _OPERANDS:
+            return instructions[at + 1].opname.startswith(("COMPARE_OP", "CONTAINS_OP", "BINARY_"))
         return instructions[at].opname.startswith(_READS)
 
     # The callee may be a built-in that calls the step, as in `calls.extend(map(step, items))`.

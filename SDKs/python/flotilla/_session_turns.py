@@ -19,6 +19,7 @@ _WRITE = re.compile(
     r"\b(insert|(?<!for )(?<!key )update|delete|merge|replace into|truncate|create|alter|drop|call)\s", re.I
 )
 _QUOTED = re.compile(r"""'[^']*'|"[^"]*"|`[^`]*`|--[^\n]*|/\*.*?\*/""", re.S)
+_LOCK = re.compile(r"\bfor (no key update|update|key share|share)\b", re.I)
 _WRITING_METHODS = ("add", "delete", "merge", "bulk_")
 _PATIENCE_SECONDS = 5
 _POLL_SECONDS = 0.1
@@ -53,6 +54,8 @@ class _Step:
         self.has_written = self.has_connection = self.has_failed_statement = False
         #: The threads on which it has used the session.
         self.threads: set[int] = set()
+        #: The attributes that others have changed since they took its turn while its thread was running.
+        self.stale: set[tuple[object, str]] | None = None
 
     def take_turn(self) -> None:
         turns = self.turns
@@ -88,6 +91,8 @@ class _Step:
         self.turns.is_contested = True
         threads = other.threads.copy() - {threading.get_ident()}
         is_busy = any(_may_be_in_session(each) or other.has_connection for each in threads) or other.has_written
+        if threads and not is_busy and other.stale is None:
+            other.stale = set()
         self.turns.holder = other if is_busy else self
         self.turns.is_contested = False
         return not is_busy
@@ -104,7 +109,11 @@ class _Step:
         return bool(turns.written or session.new or session.deleted or any(map(session.is_modified, session.dirty)))
 
     def settle(self, has_returned: bool) -> None:
-        if has_returned:
+        if not self.session.is_active:
+            # A failed flush has ended the transaction, and the session refuses all work until a rollback.
+            with contextlib.suppress(Exception):
+                self.session.rollback()
+        elif has_returned:
             if self.sees_writes():
                 warn("a step has left writes in db.session, which a replay loses; commit before it returns")
         elif self.inherits_writes:
@@ -226,7 +235,11 @@ def _note_error(context: object) -> None:
 
 
 def _note_statement(connection: Any, cursor: object, statement: str, *_: object) -> None:
-    if (step := _step.get()) and step.turns.holder is step and is_write(statement) and connection.in_transaction():
+    if not (step := _step.get()) or step.turns.holder is not step:
+        return
+    # Another step's commit would release these locks.
+    step.has_connection |= _LOCK.search(statement) is not None
+    if is_write(statement) and connection.in_transaction():
         step.turns.written.add(connection.get_transaction())
         # A query may flush what an earlier step has left.
         step.has_written |= not (step.inherits_writes and step.session._flushing)
@@ -250,6 +263,10 @@ def _before_change(key: str, event: str, state: Any, *_: object) -> None:
         step.take_turn()
         was_replaced = seen is not missing and state.dict.get(key, missing) is not seen
         # The new value may derive from the one that the last turn has expired or changed.
-        if was_replaced and (event != "set" or getattr(state.obj(), key) != seen):
+        is_stale = was_replaced and (event != "set" or getattr(state.obj(), key) != seen)
+        if is_stale or (state, key) in (step.stale or ()):
             raise WrongState(f"another step has changed {state.class_.__name__}.{key}; load the row in each step")
+        for other in step.turns.steps.copy():
+            if other is not step and other.stale is not None:
+                other.stale.add((state, key))
         step.has_written = True

@@ -205,11 +205,14 @@ def _may_be_private(connection: Any) -> bool:
 
 
 def starves_pool(connections: list[weakref.ref[Any]]) -> bool:
-    """Whether other code waits for the pool of one of these, and this thread has no known writes to lose."""
+    """Whether other code waits for the pool of one of these, and this thread has no rows or known writes to lose."""
     # Another thread may be changing a session.
     with contextlib.suppress(Exception):
         if any(_has_waiters(each()) for each in connections):
-            return not any(each.in_transaction() and _uses[each].writers for each in list(_thread.used))
+            return not any(
+                getattr(each, "identity_map", None) or (each.in_transaction() and _uses[each].writers)
+                for each in list(_thread.used)
+            )
     return False
 
 

@@ -114,6 +114,8 @@ async def test_a_plain_helper_of_a_view_gets_the_results_that_it_uses():
     def buy():
         mail(text="hello")
         left = stock()
+        if stock() in (1, 2) or stock() == sent or stock() not in (0, 1):
+            return None
         return ["sold" if stock() else "refused", "sold" if left else "refused", stock() == 0, f"{stock()}"]
 
     assert buy() == ["refused", "refused", True, "0"]

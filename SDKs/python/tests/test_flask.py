@@ -1,6 +1,7 @@
 """Steps inside the app context of their workflow."""
 
 import asyncio
+import contextlib
 import threading
 import types
 
@@ -8,6 +9,7 @@ import flask
 import pytest
 from flask_sqlalchemy import SQLAlchemy
 from sqlalchemy import NullPool
+from sqlalchemy.exc import IntegrityError
 
 import flotilla
 from flotilla import _session_turns
@@ -338,3 +340,47 @@ async def test_a_change_is_retried_if_its_value_went_stale_during_the_wait(app, 
         await asyncio.gather(first(), second())
 
     assert await notes_after(app, body) == ["abc"]
+
+
+async def test_a_reader_that_has_lost_its_turn_does_not_overwrite_a_change(app):
+    has_read, has_changed = threading.Event(), threading.Event()
+
+    @flotilla.step
+    def create() -> None:
+        db.session.add(Note(text="a"))
+        db.session.commit()
+
+    @flotilla.step(retry=flotilla.Retry(2, delay=0.001))
+    def slow() -> None:
+        text = (note := Note.query.one()).text
+        has_read.set()
+        assert has_changed.wait(30)
+        note.text = text + "c"
+        db.session.commit()
+
+    @flotilla.step
+    async def quick() -> None:
+        await asyncio.to_thread(has_read.wait, 30)
+        Note.query.one().text += "b"
+        db.session.commit()
+        has_changed.set()
+
+    async def body():
+        await create()
+        await asyncio.gather(slow(), quick())
+
+    assert await notes_after(app, body) == ["abc"]
+
+
+async def test_a_caught_database_error_does_not_break_later_steps(app):
+    @flotilla.step
+    def note(text: str) -> None:
+        db.session.add(Note(text=text))
+        with contextlib.suppress(IntegrityError):
+            db.session.commit()
+
+    async def body():
+        for text in "aab":
+            await note(text)
+
+    assert await notes_after(app, body) == ["a", "b"]

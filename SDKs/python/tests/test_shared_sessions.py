@@ -10,6 +10,7 @@ import sqlalchemy
 from sqlalchemy import orm
 
 import flotilla
+from flotilla import _sqlalchemy
 from support import result_of
 
 pytestmark = pytest.mark.flotilla
@@ -196,3 +197,22 @@ def test_the_threads_of_other_runs_do_not_exhaust_the_pool(tmp_path, request, st
         node.start(order, False)
         assert reads.acquire(timeout=30)
         node.start(order, True).result()
+
+
+async def test_a_thread_whose_rows_are_in_use_is_not_ended_for_the_pool(session, monkeypatch):
+    monkeypatch.setattr(_sqlalchemy, "_has_waiters", lambda _: True)
+
+    @flotilla.step
+    def read() -> list[bool]:
+        rows = session.query(Note).all()
+        answers = [_sqlalchemy.starves_pool(_sqlalchemy.left_open())]
+        session.expunge(*rows)
+        answers.append(_sqlalchemy.starves_pool(_sqlalchemy.left_open()))
+        session.remove()
+        return answers
+
+    @flotilla.workflow
+    async def order() -> list[bool]:
+        return await read()
+
+    assert await result_of(order) == [False, True]
