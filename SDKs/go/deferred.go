@@ -57,7 +57,10 @@ type pastWait struct {
 type recentWaits [8]pastWait
 
 // deferredCall is the first call of a deferred function. Its step is empty for other kinds of calls.
-type deferredCall struct{ function, step string }
+type deferredCall struct {
+	function, step string
+	line           int
+}
 
 func (c *cleanup) record(f *wire.Frame) {
 	if c.isTooLong = c.isTooLong || len(c.transcript)+f.Size() > transcriptSizeMax; c.isTooLong {
@@ -130,7 +133,7 @@ func (e *execution) noteCall(step string) {
 	frames := stack()
 	for i := 1; i < len(frames); i++ {
 		if frames[i].Function == "runtime.Goexit" {
-			p.found[deferredCall{frames[i-1].Function, step}]++
+			p.found[deferredCall{frames[i-1].Function, step, frames[i-1].Line}]++
 			return
 		}
 	}
@@ -186,18 +189,33 @@ func (e *execution) findSites(step string, frames []runtime.Frame, waits recentW
 // noteSite notes the frame that calls a function which was deferred at the earlier wait, and no longer is. Ordinary code
 // may call that function too, so this takes its outermost call since that wait.
 func (c *cleanup) noteSite(step string, frames []runtime.Frame, earlier, later *probe) {
-	hasLeft := func(call deferredCall) bool { return earlier.found[call] > later.found[call] }
 	site, shared := 0, firstShared(frames, earlier.stack)
 	for i := 1; i < len(frames); i++ {
-		isOfStep := step != "" && hasLeft(deferredCall{frames[i-1].Function, step})
+		isOfStep, isOfOther := false, false
+		for call, count := range earlier.found {
+			if call.function == frames[i-1].Function && count > later.found[call] {
+				isOfStep = isOfStep || step != "" && call.step == step
+				// A condition may skip the first call. A wrapper makes all its calls from one line.
+				isOfOther = isOfOther || call.step == "" || call.line != frames[i-1].Line && !later.defers(call.function)
+			}
+		}
 		// All the functions that a loop has deferred are called from one place.
-		if i < shared && (isOfStep || hasLeft(deferredCall{frames[i-1].Function, ""})) || site == 0 && isOfStep {
+		if i < shared && (isOfStep || isOfOther) || site == 0 && isOfStep {
 			site = i
 		}
 	}
 	if site > 0 {
 		c.sites[frames[site].PC] = true
 	}
+}
+
+func (p *probe) defers(function string) bool {
+	for call := range p.found {
+		if call.function == function {
+			return true
+		}
+	}
+	return false
 }
 
 // firstShared returns the index from which on a stack equals the end of another.

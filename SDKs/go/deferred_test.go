@@ -171,3 +171,34 @@ func TestAWrapperThatIsAlsoDeferredMakesNoOtherStepCleanup(t *testing.T) {
 		})
 	})
 }
+
+func finishOrder(w *Context, effects *journal, isDone *bool) {
+	if !*isDone {
+		_ = effects.do(w, "rollback")
+	}
+	_ = effects.do(w, "unlock")
+}
+
+func TestADeferredStepRunsBehindOneThatItsConditionSkips(t *testing.T) {
+	cancelDuring(t, "unlock", "completed", func(w *Context, effects *journal, last func() error) error {
+		isDone := false
+		defer finishOrder(w, effects, &isDone)
+		err := last()
+		isDone = true
+		return err
+	})
+}
+
+func TestAWrapperWhoseDeferredStepHasBecomeNeedlessMakesNoStepCleanup(t *testing.T) {
+	cancelDuring(t, "", "cancelled", func(w *Context, effects *journal, last func() error) error {
+		isDone := false
+		defer phase(func() error {
+			if isDone {
+				return nil
+			}
+			return effects.do(w, "rollback")
+		})
+		isDone = last() == nil
+		return phase(func() error { return effects.do(w, "charge") })
+	})
+}
