@@ -118,3 +118,14 @@ func isSearchable[E error](thrown E) func(*testing.T) {
 		equal(t, strings.Count(log.String(), "Error method panics"), 1)
 	}
 }
+
+func TestAnErrorsFieldsGetTheWarningsOfAResult(t *testing.T) {
+	type changed struct {
+		faultBase
+		Price rewritten[float64]
+		Count json.Number
+	}
+	_, log := afterAStep(t, &changed{Price: rewritten[float64]{0.014, 0.01}})
+	equal(t, strings.Count(log, "at .Price: the type's own methods change"), 1)
+	equal(t, strings.Count(log, "at .Count: an empty json.Number"), 1)
+}

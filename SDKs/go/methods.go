@@ -176,7 +176,10 @@ func (s *session) warnOfAltered(c comparison, d difference, t reflect.Type, subj
 		s.warnOnce(literalWarning{t, d.text}, d.describe(subject))
 	}
 	for part, advice := range c.altered {
-		text := "the type's own methods change " + part + "; " + advice
-		s.warnOnce(key(part), difference{text: text}.describe(subject))
+		s.warnOnce(key(part), difference{text: alteredText(part, advice)}.describe(subject))
 	}
+}
+
+func alteredText(part, advice string) string {
+	return "the type's own methods change " + part + "; " + advice
 }

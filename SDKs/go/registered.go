@@ -390,7 +390,8 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 			}
 			return
 		}
-		if d := (comparison{}).values(a, b); d.severity != unchanged {
+		c := comparison{altered: map[string]string{}, checksText: hasReplacement(data)}
+		if d := c.values(a, b); d.severity != unchanged {
 			if !isStorable(data, depthWithin(sizeMax)-1) {
 				d.text = "it cannot be stored, because its JSON has too large a number, invalid text, a duplicate key " +
 					"or too many levels; use a string or []byte"
@@ -400,6 +401,11 @@ func (r registeredError) compare(err error, value []byte, sizeMax int) (found []
 				d.text = fmt.Sprintf("the error does not fit into %d bytes, so it is cut; shorten it", sizeMax)
 			}
 			found = append(found, difference{d.severity, path, d.text})
+		} else if d := findEmptyLiteral(a, map[visit]bool{}); d.severity != unchanged && !(a.IsZero() && b.IsZero()) {
+			found = append(found, difference{d.severity, path, d.text})
+		}
+		for part, advice := range c.altered {
+			found = append(found, difference{retyped, path, alteredText(part, advice)})
 		}
 	}
 	a, b := reflect.Indirect(original), reflect.Indirect(copied)
