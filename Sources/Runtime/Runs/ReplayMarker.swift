@@ -104,7 +104,7 @@ package struct ReplayMarker: Hashable, Sendable {
         case ascending, descending
         /// The function has repeated a wait of this name after it had got the run's cancellation.
         case uncancelled
-        /// The run's cancellation has skipped this step, and the function has not ended with that error.
+        /// The run's cancellation has skipped this step, which follows an error, or whose error the function has dropped.
         case preempted
         /// This patch became false under code that lacked an earlier patch which the run had taken.
         case shadowed

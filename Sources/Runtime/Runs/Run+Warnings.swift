@@ -157,8 +157,7 @@ extension ReplayMarker {
             "the function has caught its cancellation and has waited for '\(call.key.name)' again; unless that is cleanup, "
                 + "rethrow that error, because only a termination stops such a run"
         case .preempted:
-            "the cancellation has skipped step \(call.key), and the function has dropped that error; shield a step that "
-                + "must run"
+            "the cancellation has skipped step \(call.key), which may be cleanup; shield a step that must run"
         case .shadowed:
             "the run takes the old side of the patch '\(call.key.name)', and the code lacks another that the run took; "
                 + "that is right if the other was retired, and may be wrong after its rollback"

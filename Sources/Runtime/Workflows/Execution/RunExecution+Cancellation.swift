@@ -34,10 +34,13 @@ extension RunExecution {
         warn(ReplayMarker(.uncancelled, RecordKey(.step, wait.key)))
     }
 
-    /// Call this when the function ends without its cancellation. An SDK calls a skipped cleanup step again.
-    func warnOfPreemptedSteps() {
+    /// Call this when the function ends. An SDK calls a skipped cleanup step again.
+    /// - Parameter onlyHandlers: the run ends as cancelled, which explains the other steps.
+    func warnOfPreemptedSteps(onlyHandlers: Bool) {
         let steps = state.withLock { state in
-            state.preemptedSteps.filter { state.names.cursor($0.name.text, .steps).occurrence == $0.occurrence + 1 }
+            state.preemptedSteps.filter { $0.followsError || !onlyHandlers }.map(\.key).filter {
+                state.names.cursor($0.name.text, .steps).occurrence == $0.occurrence + 1
+            }
         }
         for step in steps.prefix(10) where followsRelease4 { warn(ReplayMarker(.preempted, RecordKey(.step, step))) }
     }

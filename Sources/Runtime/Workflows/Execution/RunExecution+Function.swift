@@ -31,7 +31,12 @@ extension RunExecution {
             try checkMatches()
             if case .success = result { try checkReturn() }
             if case .failure = result { try checkEnd("fails") }
-            if case .cancelled = result { try checkCancelledEnd() } else { warnOfPreemptedSteps() }
+            if case .cancelled = result {
+                try checkCancelledEnd()
+                warnOfPreemptedSteps(onlyHandlers: true)
+            } else {
+                warnOfPreemptedSteps(onlyHandlers: false)
+            }
             try checkNewBranchErrors()
             if let failure = abandonedCompensation {
                 switch result {

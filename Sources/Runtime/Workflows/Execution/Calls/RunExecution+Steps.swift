@@ -135,7 +135,8 @@ extension RunExecution {
             }
             throw error
         case .cancelled:
-            state.withLock { $0.preemptedSteps.append(step) }
+            let followsError = state.withLock { $0.failures.unansweredError }.map { !isCancellation($0) } ?? false
+            state.withLock { $0.preemptedSteps.append((step, followsError)) }
             throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)
         }

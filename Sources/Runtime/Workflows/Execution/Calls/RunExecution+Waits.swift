@@ -14,12 +14,17 @@ extension RunExecution {
         _ record: RecordKey, until deadline: Int64?, isToBeAnnounced: Bool = false,
         _ due: (@Sendable () -> Void)? = nil
     ) {
-        let isOverdue = deadline.map { $0 <= environment.loop.wallNow.nanoseconds } ?? false
-        let isFirst = state.withLock {
-            if isOverdue, $0.scheduler.isCatchingUp { $0.alarm.isHeld = true }
-            $0.alarm.wasSet = $0.alarm.wasSet || deadline != nil
-            return $0.scheduler.wait(record, until: deadline, isToBeAnnounced: isToBeAnnounced, due: due)
+        let now = environment.loop.wallNow.nanoseconds
+        let (isFirst, hasNewBacklog) = state.withLock { state in
+            // An evicted run wakes just after its deadline, and has missed nothing.
+            let hasNewBacklog = deadline ?? .max < now - OverdueWait.tolerance && state.scheduler.openBacklog()
+            if deadline ?? .max <= now, state.scheduler.isCatchingUp { state.alarm.isHeld = true }
+            state.alarm.wasSet = state.alarm.wasSet || deadline != nil
+            return (
+                state.scheduler.wait(record, until: deadline, isToBeAnnounced: isToBeAnnounced, due: due), hasNewBacklog
+            )
         }
+        if hasNewBacklog { executor.wake() }
         if isFirst { environment.loop.execute { [weak self] in self?.setAlarm() } }
     }
 

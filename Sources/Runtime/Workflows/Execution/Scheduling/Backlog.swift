@@ -17,6 +17,8 @@ struct Backlog {
     var allowance: Int64 = 0
     /// When the deadlines stop waiting. Nil while no alarm is needed for that.
     var end: Int64?
+    /// A deadline has been let through, because its wait may precede that for a message.
+    var hasSkipped = false
 
     func holds(_ call: PendingCall) -> Bool {
         if let wait = call.traits.overdue { return wait.deadline >= time }
@@ -31,10 +33,20 @@ extension ReplayScheduler {
         guard let deadline = overdueDeadline(from: message.time) else { return }
         var grown = backlog ?? Backlog(lastEarlierCall: lastNumber)
         grown.mailboxes.insert(message.mailbox)
-        grown.time = message.time
+        grown.time = max(grown.time, message.time)
         grown.allowance = max(grown.allowance, min(deadline &- message.time, Backlog.allowanceMax))
         backlog = grown
     }
+
+    /// Looks for a timely message that the function is not waiting for yet.
+    /// - Returns: whether there is a new backlog.
+    mutating func openBacklog() -> Bool {
+        guard backlog == nil, hasOverdueWait, let message = inbox.earliest() else { return false }
+        addToBacklog(message)
+        return backlog != nil
+    }
+
+    var holdsAllOverdueWaits: Bool { backlog.map { $0.time <= overdue.first?.key.time ?? .max } ?? false }
 
     /// Call this when the function is idle.
     /// - Returns: whether the alarm has to be set again.
@@ -42,12 +54,28 @@ extension ReplayScheduler {
         guard var current = backlog, isSettled else { return false }
         let next = inbox.earliest(in: current.mailboxes)
         // No deadline can be recorded before a late message once a step has ended, so such a deadline fires first.
-        current.time = next?.time ?? current.time
+        current.time = max(current.time, next?.time ?? .min)
+        let isBusy = hasWork(for: current, hasMore: next != nil) || next != nil && skipDeadlines(&current)
         let end = max(current.end ?? now, now &+ exchange(&current.allowance, with: 0))
         current.end = end
-        let isNeeded = overdueDeadline(from: current.time) != nil && isBusy(with: current, hasMore: next != nil)
+        let isNeeded = overdueDeadline(from: current.time) != nil && isBusy
         if isNeeded, end <= now { misorderedMailbox = next?.mailbox }
         backlog = isNeeded && end > now ? current : nil
+        return true
+    }
+
+    /// Lets the overdue waits before the next timeout end, or else all but the last.
+    /// - Returns: false if no deadline is left to hold.
+    private func skipDeadlines(_ backlog: inout Backlog) -> Bool {
+        guard let first = overdueDeadline(from: backlog.time) else { return false }
+        let later = overdue.elements.filter { $0.key.time > first }
+        guard let held = later.first(where: { calls[$0.value]?.traits.hasExpired == true }) ?? later.last else {
+            return false
+        }
+        backlog.time = held.key.time
+        if !exchange(&backlog.hasSkipped, with: true) {
+            backlog.allowance = max(backlog.allowance, min(held.key.time &- first, Backlog.allowanceMax))
+        }
         return true
     }
 
@@ -55,10 +83,11 @@ extension ReplayScheduler {
         overdue.elements(after: Deadline(time: time, number: 0), limit: 1).first?.key.time
     }
 
-    private func isBusy(with backlog: Backlog, hasMore: Bool) -> Bool {
+    private func hasWork(for backlog: Backlog, hasMore: Bool) -> Bool {
         calls.members.contains { key, call in
-            if expected.contains(key) { return true }
-            guard call.number > backlog.lastEarlierCall, call.traits.overdue == nil else { return false }
+            if call.kind != .wait || expected.contains(key) { return true }
+            if call.traits.overdue != nil { return !backlog.holds(call) }
+            guard call.number > backlog.lastEarlierCall else { return false }
             return key.kind == .sleep ? hasMore : key.kind != .receipt && ConditionKey(step: key.key) == nil
         }
     }

@@ -106,10 +106,6 @@ extension ReplayScheduler {
         var traits = traits
         traits.followsNewMessage = hasNewMessage && kind == .step && !Task.isCancelled
         traits.followsTimelyMessage = traits.followsNewMessage && overdue.first != nil
-        // The wait for a timely message may follow a step that has to run again.
-        if kind == .step, hasOverdueWait, known == nil, traits.isInDoubt, backlog == nil, let next = inbox.earliest() {
-            addToBacklog(next)
-        }
         let mayBeLate = key.kind == .receipt && (traits.overdue != nil || overdue.first != nil)
         if isLast, openReads == 0, !cancellation.isPending, !isFrozen, !isHoldingMessages, !mayBeLate {
             if let known, ready.first.map({ known.place < $0.key }) ?? true {
@@ -319,11 +315,11 @@ extension ReplayScheduler {
 
     /// An expired timeout fires before a new step starts, which it might otherwise abort halfway.
     private var nextToStart: (key: UInt64, value: RecordKey)? {
-        guard expiredTimeouts > 0 else { return new.first }
+        guard expiredTimeouts > 0, !holdsAllOverdueWaits else { return new.first }
         return new.elements.first { _, key in
             guard let call = calls[key], call.kind == .step else { return true }
             return !call.traits.listens || call.traits.isNewUndo || call.traits.isInDoubt || call.traits.madeAt != nil
-                || call.traits.followsTimelyMessage || call.number > backlog?.lastEarlierCall ?? .max
+                || call.traits.followsTimelyMessage
         }
     }
 

@@ -50,7 +50,7 @@ struct ExecutionState {
     /// The false patches that are not recorded yet, with the unclaimed ones that the run took in their place.
     var shadowedPatches: [(asked: StepKey, taken: [StepKey])] = []
     /// The steps that the run's cancellation has kept from starting.
-    var preemptedSteps: [StepKey] = []
+    var preemptedSteps: [(key: StepKey, followsError: Bool)] = []
     var tokens = TokenMask()
     /// The markers that this execution has recorded, of those that a run gets only once.
     var markers: Set<ReplayMarker> = []

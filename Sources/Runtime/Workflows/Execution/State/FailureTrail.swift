@@ -34,6 +34,8 @@ struct FailureTrail {
 
     mutating func noteCall() { isLastUnanswered = false }
 
+    var unansweredError: (any Error)? { isLastUnanswered ? entries.last?.error : nil }
+
     /// The body is told of a recorded failure as `error`.
     mutating func note(_ error: any Error, redo: RetryPlan) { add(Entry(error: error, order: tick(), redo: redo)) }
 

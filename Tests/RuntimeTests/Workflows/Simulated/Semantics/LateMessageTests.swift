@@ -233,6 +233,45 @@ import Testing
         #expect(world.effects == ["close"])
     }
 
+    @Test("an overdue timeout lets an earlier timer lead to a timely message", arguments: [0, 8])
+    func behindTimer(delay: Int) async throws {
+        let code = Semantics.workflow { context in
+            try await context.withTimeout(.seconds(20)) {
+                try await context.sleep(for: .seconds(6))
+                try await world.step("remind", context, seconds: 5)
+                _ = try await context.receive(Self.accept)
+            }
+        }
+        try await play([code]) { simulation in
+            try await simulation.control("run", .pause)
+            await simulation.advance(by: .seconds(delay))
+            try await simulation.signal("run", Self.accept, 1)
+            await simulation.advance(by: .seconds(30))
+            try await simulation.control("run", .resume)
+            await simulation.advance(by: .seconds(6))
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["remind"])
+    }
+
+    @Test("a cancellation that skips the handler of an error is reported", arguments: [0, 1])
+    func skippedHandler(failures: Int) async throws {
+        let code = Semantics.workflow { context in
+            do {
+                try await world.step("ship", context, seconds: 6, failures: failures)
+            } catch {
+                try await world.step("refund", context)
+            }
+            try await world.step("mail", context)
+        }
+        try await play([code]) { simulation in
+            try await simulation.control("run", .cancel)
+            await simulation.advance(by: .seconds(8))
+            #expect(try await simulation.status() == .cancelled)
+            #expect(try await warnings(simulation).contains("has skipped step") == (failures == 1))
+        }
+    }
+
     @Test("a message whose step a later message cancels before its start is reported")
     func unhandled() async throws {
         let code = Semantics.workflow { context in
