@@ -192,8 +192,8 @@ func (c *cleanup) noteSite(step string, frames []runtime.Frame, earlier, later *
 	site, shared := 0, firstShared(frames, earlier.stack)
 	for i := 1; i < len(frames); i++ {
 		isOfStep, isOfOther := false, false
-		for call, count := range earlier.found {
-			if call.function == frames[i-1].Function && count > later.found[call] {
+		for call := range earlier.found {
+			if call.function == frames[i-1].Function && earlier.count(call) > later.count(call) {
 				isOfStep = isOfStep || step != "" && call.step == step
 				// A condition may skip the first call. A wrapper makes all its calls from one line.
 				isOfOther = isOfOther || call.step == "" || call.line != frames[i-1].Line && !later.defers(call.function)
@@ -207,6 +207,16 @@ func (c *cleanup) noteSite(step string, frames []runtime.Frame, earlier, later *
 	if site > 0 {
 		c.sites[frames[site].PC] = true
 	}
+}
+
+// count ignores the line, because a condition may choose another.
+func (p *probe) count(wanted deferredCall) (sum int) {
+	for call, count := range p.found {
+		if call.function == wanted.function && call.step == wanted.step {
+			sum += count
+		}
+	}
+	return sum
 }
 
 func (p *probe) defers(function string) bool {

@@ -52,14 +52,15 @@ extension ReplayScheduler {
     /// - Returns: whether the alarm has to be set again.
     mutating func updateBacklog(at now: Int64) -> Bool {
         guard var current = backlog, isSettled else { return false }
-        let next = inbox.earliest(in: current.mailboxes)
+        let own = inbox.earliest(in: current.mailboxes)
+        let next = own ?? inbox.earliest()
         // No deadline can be recorded before a late message once a step has ended, so such a deadline fires first.
         current.time = max(current.time, next?.time ?? .min)
         let isBusy = hasWork(for: current, hasMore: next != nil) || next != nil && skipDeadlines(&current)
         let end = max(current.end ?? now, now &+ exchange(&current.allowance, with: 0))
         current.end = end
         let isNeeded = overdueDeadline(from: current.time) != nil && isBusy
-        if isNeeded, end <= now { misorderedMailbox = next?.mailbox }
+        if isNeeded, end <= now { misorderedMailbox = own?.mailbox }
         backlog = isNeeded && end > now ? current : nil
         return true
     }

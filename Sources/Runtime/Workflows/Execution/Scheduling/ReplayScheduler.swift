@@ -330,7 +330,13 @@ extension ReplayScheduler {
             && calls[step].map { $0.traits.isInDoubt && $0.traits.hasGracePeriod } == true
     }
 
-    var checksOfWaits: [@Sendable () -> Bool] { calls.members.compactMap(\.value.traits.mayBeOver) }
+    var checksOfWaits: [@Sendable () -> Bool] {
+        calls.members.compactMap { key, call in
+            // A wait for a child looks for its end when it starts.
+            if case .waiting = call.phase, ChildKey.isEnd(key.key), !expected.contains(key) { return nil }
+            return call.traits.mayBeOver
+        }
+    }
 
     /// Returns the earliest deadline after this one that does not wait for the backlog.
     private func nextDeadline(after previous: Deadline? = nil) -> (key: Deadline, value: RecordKey)? {
@@ -554,7 +560,7 @@ extension ReplayScheduler {
             case .waiting where backlog?.holds(call) == true && call.outcome?.place.kind != .step: break
             // A wait that has started may be recording its end already.
             case .waiting, .started:
-                if call.traits.mayBeOver == nil { misorderedMailbox = message.key.name }
+                if call.traits.hasExpired || key.kind == .receipt { misorderedMailbox = message.key.name }
                 continue
             }
             if let backlog, let next = inbox.earliest(in: backlog.mailboxes), next.time <= deadline.time {
@@ -630,8 +636,12 @@ extension ReplayScheduler {
         noteDelivery(at: outcome.place, call.kind)
         if case .receipt(.message) = outcome.outcome {
             hasNewMessage = !inbox.hasReceipt(key.key)
-            if hasNewMessage, let deadline = overdue.first?.key.time {
-                if deadline < outcome.place.time - OverdueWait.tolerance { misorderedMailbox = key.key.name }
+            if hasNewMessage, let (deadline, wait) = overdue.first {
+                // A plain sleep may belong to an unrelated branch.
+                let isLimit = wait.kind != .sleep || backlog != nil || expiredTimeouts > 0
+                if isLimit, deadline.time < outcome.place.time - OverdueWait.tolerance {
+                    misorderedMailbox = key.key.name
+                }
                 addToBacklog((key.key.name, outcome.place.time))
             }
         }
