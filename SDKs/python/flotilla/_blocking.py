@@ -13,7 +13,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
-from . import _exit_hold, _greenlets
+from . import _exit_hold, _greenlets, _uvicorn
 from ._client import Client, StartSettings
 from ._daemons import StepThread
 from ._encoding import Duration
@@ -37,6 +37,7 @@ In = TypeVar("In")
 Out = TypeVar("Out")
 
 _JOIN_SECONDS = 5
+_HANDOVER_SECONDS = 15
 
 _nodes: set[Client] = set()
 os.register_at_fork(after_in_child=_nodes.clear)
@@ -53,6 +54,14 @@ def _finish_steps() -> None:
             # Another thread may have closed the node.
             with contextlib.suppress(RuntimeError):
                 host.loop.call_soon_threadsafe(host.loop.call_later, _exit_hold.HOLD_SECONDS, host.exit_hold.release)
+
+
+def _close_nodes() -> None:
+    loops = {node: host.loop for node in list(_nodes) if (host := node._host) and not host.loop.is_closed()}
+    waits = [asyncio.run_coroutine_threadsafe(node.close(), loop) for node, loop in loops.items()]
+    grace = max((_exit_hold.grace_seconds(node._hello["settings"]) for node in loops), default=0)
+    # A step may be blocking its loop.
+    concurrent.futures.wait(waits, grace + _HANDOVER_SECONDS)
 
 
 @functools.cache
@@ -140,6 +149,7 @@ class _LoopThread:
         util = importlib.import_module("multiprocessing.util")
         if isinstance(self._client, Node):
             _nodes.add(self._client)
+            _uvicorn.before_kill(_close_nodes)
         # A child of `multiprocessing` runs only these at its exit.
         self._finalizer = util.Finalize(None, self.close, exitpriority=100 if self._client in _nodes else 99)
         atexit.register(self._close_at_exit)

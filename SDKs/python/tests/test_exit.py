@@ -2,6 +2,7 @@
 
 import math
 import re
+import signal
 import time
 
 import pytest
@@ -164,3 +165,37 @@ def test_a_step_that_raises_during_the_exit_does_not_delay_it_and_runs_again(mom
     python(program, tmp_path, "raise")
     assert time.monotonic() - began < 20
     assert python(program, tmp_path, "return").stdout == "None\n"
+
+
+@pytest.mark.parametrize("opening", ["early", "late"])
+def test_a_running_step_finishes_before_uvicorn_kills_its_process(tmp_path, opening):
+    program = """
+        import asyncio, os, signal, sys, threading, time, flotilla
+        started = threading.Event()
+
+        @flotilla.step
+        def charge() -> None:
+            started.set()
+            while not flotilla.current_step().is_closing:
+                time.sleep(0.01)
+            # gunicorn repeats its signal during a reload.
+            os.kill(os.getpid(), signal.SIGTERM)
+            print("charged", flush=True)
+
+        @flotilla.workflow
+        async def order() -> None:
+            await charge()
+
+        async def app(scope, receive, send):
+            await asyncio.to_thread(node.start, order)
+            started.wait()
+            os.kill(os.getpid(), signal.SIGTERM)
+
+        node = flotilla.BlockingNode([order], memory=True)
+        if sys.argv[1] == "early":
+            node.open()
+        import uvicorn
+        uvicorn.run(app, port=0)
+    """
+    ended = python(program, tmp_path, opening)
+    assert (ended.stdout, ended.returncode) == ("charged\n", -signal.SIGTERM), ended.stderr
