@@ -1,11 +1,12 @@
 """The attempts of steps, and what a running step can ask of them."""
 
 import asyncio
+import concurrent.futures
 import contextlib
 import decimal
 import functools
 import weakref
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator
 from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
@@ -20,12 +21,16 @@ from ._execution import Execution, running
 from ._loop import log
 from ._saved_values import UNDECLARED, doubt_about
 from ._work import Work
-from .errors import ContextEnded, FlotillaError, WrongState
+from .errors import ContextEnded, FlotillaError, Unencodable, WrongState
 
 if TYPE_CHECKING:
     from ._steps import Retry
 
 T = TypeVar("T")
+
+# A cancelled async step waits this long for its threads. A program may cancel it because they hang.
+_THREAD_SECONDS = 10.0
+_POLL_SECONDS = 0.02
 
 
 class Invocation(NamedTuple):
@@ -52,6 +57,9 @@ class Attempt(Work):
     _next_beat: bytes | None = None
     _held_answer: bytes | None = None
     _beat_refusal: bytes | None = None
+    #: The calls in executors that the cancellation of an async step could not stop. None if the answer need not wait.
+    unstopped: list[concurrent.futures.Future[Any]] | None = None
+    _threads_deadline = 0.0
 
     def __init__(
         self, execution: Execution, number: int, call: int, flags: int, key: bytes, facts: bytes, progress: bytes
@@ -101,7 +109,13 @@ class Attempt(Work):
     def encode(self, result: object) -> tuple[bytes, int]:
         if (codec := self.invocation.result) is None:
             return encode(result), 0
-        payload, is_exact = codec.check(result, is_internal=True)
+        try:
+            payload, is_exact = codec.check(result, is_internal=True)
+        except Unencodable:
+            # A step that returns a coroutine or a generator has not done its work.
+            if not codec.discards or isinstance(result, Awaitable | Generator | AsyncGenerator):
+                raise
+            return encode(None), 0
         # Version 0.2.0 would pass the list to the model. Without it, the workflow records the defaults.
         payload = mark_unset(result, payload, codec.has_models and self.execution.is_upgraded)
         if codec.has_patches:
@@ -124,9 +138,37 @@ class Attempt(Work):
                 is_permanent = True
         super().fail(problem, is_permanent)
 
+    def abort(self, may_abandon: bool) -> None:
+        if self._task is not None and not self.is_aborted:
+            _watch_cancellations()
+            self.unstopped, self._threads_deadline = [], self.host.loop.time() + _THREAD_SECONDS
+        if may_abandon:
+            self._threads_deadline = 0.0
+        super().abort(may_abandon)
+
+    def _answer_after_threads(self, frame: bytes) -> None:
+        """An undo must not overtake the effect of a thread."""
+        if not all(future.done() for future in self.unstopped or ()):
+            if self.host.loop.time() < self._threads_deadline:
+                self.host.loop.call_later(_POLL_SECONDS, self._answer_after_threads, frame)
+                return
+            log.warning(
+                "step %s (%s) has left a thread running, whose effect may follow an undo or a retry; "
+                "give the call on that thread a timeout of its own",
+                self.invocation.name,
+                self.execution.info.id,
+            )
+        self.unstopped = None
+        self.answer(frame)
+
     def answer(self, frame: bytes) -> None:
-        # The next attempt must see the last progress, so the answer waits for it.
-        if self._is_beating:
+        if self.unstopped is not None and self.host.failure is None:
+            if self._held_answer is None:
+                self._held_answer = frame
+                # asyncio passes a cancellation on to the executor in the loop's next turn.
+                self.host.loop.call_soon(self._answer_after_threads, frame)
+        elif self._is_beating:
+            # The next attempt must see the last progress, so the answer waits for it.
             self._held_answer = self._held_answer or frame
         else:
             super().answer(frame)
@@ -187,6 +229,21 @@ class Attempt(Work):
 
 
 current: ContextVar[Attempt | None] = ContextVar("flotilla.attempt", default=None)
+
+
+@functools.cache
+def _watch_cancellations() -> None:
+    """Notes each call that an executor cannot cancel, because asyncio reports it as cancelled anyway."""
+    original = concurrent.futures.Future.cancel
+
+    @functools.wraps(original)
+    def cancel(self: concurrent.futures.Future[Any]) -> bool:
+        is_cancelled = original(self)
+        if not is_cancelled and (attempt := current.get()) and (unstopped := attempt.unstopped) is not None:
+            unstopped.append(self)
+        return is_cancelled
+
+    concurrent.futures.Future.cancel = cancel  # type: ignore[method-assign]
 
 
 class NestedCalls(dict[object, tuple[str, Coroutine[Any, Any, Any]]]):

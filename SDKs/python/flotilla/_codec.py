@@ -59,7 +59,7 @@ class Codec:
         self._must_decode = must_decode
         self._is_input = is_input
         self._what = what
-        self._discards = hint is None or hint is types.NoneType
+        self.discards = hint is None or hint is types.NoneType
         self._has_warned = not what
         parts = list(_parts(hint, set()))
         if any(part is Decimal for part in parts):
@@ -104,14 +104,14 @@ class Codec:
 
     def check(self, value: object, is_internal: bool = False) -> tuple[bytes, bool]:
         """Like `encode`. It also returns whether decoding gives back every member of the JSON."""
-        if self._discards and value is not None and not self._has_warned:
+        if self.discards and value is not None and not self._has_warned:
             self._has_warned = True
             warn(f"{self._what} is annotated as None, so its {type(value).__qualname__} is lost; annotate that type")
         if self._is_safe(value):
             return encode(value), True
         if not self.has_models:
             payload = encode(value)
-            change = None if self._discards else self._change(value, payload)
+            change = None if self.discards else self._change(value, payload)
         else:
             payload = encoder(True, is_internal)(value)
             change = self._change(value, payload)
@@ -125,7 +125,7 @@ class Codec:
             if is_internal and change is _UNREAD_KEY:
                 change = next(_unreadable_keys(value, "", Visits()), change)
         if change is None:
-            return payload, not self._discards
+            return payload, not self.discards
         place = f" at {change.path.lstrip('.')}" if change.path else ""
         if not change.is_declared:
             raise Unencodable(f"{self._what or 'a value'} would not come back equal{place}: {change.text}")

@@ -48,6 +48,8 @@ def refusal(kind: type) -> TypeError:
     if any((base.__module__, base.__name__) == ("django.utils.functional", "Promise") for base in kind.__mro__):
         return TypeError("it is one of Django's lazy values, such as a translation; convert it with str()")
     packages = {base.__module__.partition(".")[0] for base in kind.__mro__}
+    if "django" in packages and any(base.__name__ == "QuerySet" for base in kind.__mro__):
+        return TypeError("it is a lazy query; pass its IDs or values, as in list(rows.values_list('pk', flat=True))")
     if hasattr(kind, "_sa_class_manager") or "sqlalchemy" in packages or "django" in packages:
         return TypeError(f"{kind.__qualname__} belongs to a database session; pass its ID, and load it in the step")
     return TypeError(

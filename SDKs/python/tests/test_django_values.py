@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 from django.core.exceptions import ValidationError
+from django.db.models import QuerySet
 from django.utils.functional import lazystr
 
 import flotilla
@@ -93,3 +94,20 @@ async def test_a_step_keeps_its_result_if_its_connection_fails_to_close(monkeypa
 
     assert await result_of(pay) == 7
     assert "cannot close" in caplog.text
+
+
+async def test_a_step_that_is_annotated_as_none_may_return_a_value_without_json():
+    @flotilla.step
+    def save() -> None:
+        return QuerySet()
+
+    @flotilla.workflow
+    async def saving() -> bool:
+        return await save() is None
+
+    assert await result_of(saving)
+
+
+def test_the_refusal_of_a_query_set_suggests_a_list():
+    with pytest.raises(flotilla.Unencodable, match=r"list\("):
+        encode(QuerySet())
