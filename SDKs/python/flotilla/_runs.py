@@ -1,6 +1,7 @@
 """A client's handle to one run."""
 
 import asyncio
+import contextlib
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import datetime
@@ -15,11 +16,14 @@ from ._records import Stream
 from ._saved_values import UNDECLARED
 from ._session import WAIT, Document, Session, decoded, path
 from ._typing import JSON, TypeForm, Value
-from .errors import TimedOut
+from .errors import FlotillaError, TimedOut
 
 T = TypeVar("T")
 In = TypeVar("In")
 Out = TypeVar("Out")
+
+# This delays a timeout only if the cluster does not answer.
+_DESCRIBE_SECONDS = 0.1
 
 
 @dataclass(frozen=True)
@@ -64,11 +68,19 @@ class Run(Generic[Out]):
         except TimeoutError:
             if not limit.expired():
                 raise
-            raise TimedOut(f"workflow '{self.id}' has not finished in time") from None
+            raise TimedOut(f"workflow '{self.id}' has not finished in time{await self._pause_note()}") from None
         if outcome["status"] != "completed":
             raise self._error(outcome)
         output: Out = decoded(self._decode, outcome.get("output"), f"the output of '{self.id}'")
         return output
+
+    async def _pause_note(self) -> str:
+        with contextlib.suppress(FlotillaError, TimeoutError):
+            async with asyncio.timeout(_DESCRIBE_SECONDS):
+                facts = await self.describe()
+            if facts["status"] == "paused":
+                return f"; it is paused: {facts['reason']}" if facts.get("reason") else "; it is paused"
+        return ""
 
     def _error(self, outcome: Document) -> BaseException:
         status, failure = outcome["status"], outcome.get("failure")

@@ -413,3 +413,17 @@ def test_the_blocking_api_serves_threads_steps_and_other_loops() -> None:
 def test_the_blocking_classes_have_every_method_of_the_async_ones() -> None:
     for blocking, original in [(flotilla.BlockingClient, flotilla.Client), (flotilla.BlockingRun, flotilla.Run)]:
         assert {name for name in dir(original) if name[0] != "_"} <= set(dir(blocking))
+
+
+async def test_the_timeout_of_a_result_mentions_a_pause(monkeypatch):
+    monkeypatch.setattr("flotilla._runs._DESCRIBE_SECONDS", 90)
+
+    @flotilla.workflow
+    async def idle() -> None:
+        await asyncio.sleep(3600)
+
+    async with node_with(idle) as node:
+        run = await node.start(idle)
+        await run.pause()
+        with pytest.raises(flotilla.TimedOut, match="it is paused"):
+            await run.result(timeout=0.01)
