@@ -152,12 +152,12 @@ struct CompositionTests {
                     _ = try await context.step("one") { _ in 1 }
                     if isNew { answers.append(try await context.patched("early")) }
                     _ = try await context.step("two") { _ in 2 }
-                    try await context.sleep(for: .seconds(60))
+                    try await context.sleep(for: .seconds(600))
                     if isNew {
                         answers.append(try await context.patched("late"))
                         answers.append(try await context.patched("early"))
                     }
-                    try await context.sleep(for: .seconds(60))
+                    try await context.sleep(for: .seconds(600))
                     return answers
                 }
             }
@@ -170,7 +170,7 @@ struct CompositionTests {
             try await second.until { $0.executors.count == 2 }
             first.die()
             try await cluster.lose(first, noticedBy: second)
-            cluster.clock.advance(by: .seconds(61))
+            cluster.clock.advance(by: .seconds(601))
             try await second.until { $0.run("a")?.timers.count == 2 }
             _ = try await second.engine.start(new, id: "b", input: 0)
             try await second.until { $0.run("b")?.timers.count == 1 }
@@ -178,10 +178,10 @@ struct CompositionTests {
             try await third.until { $0.executors.count == 3 }
             second.die()
             try await cluster.lose(second, noticedBy: third)
-            cluster.clock.advance(by: .seconds(61))
+            cluster.clock.advance(by: .seconds(601))
             #expect(try await third.engine.result(of: "a", as: [Bool].self) == [false, true, false])
             try await third.until { $0.run("b")?.timers.count == 2 }
-            cluster.clock.advance(by: .seconds(61))
+            cluster.clock.advance(by: .seconds(601))
             #expect(try await third.engine.result(of: "b", as: [Bool].self) == [true, true, true])
             for id in ["a", "b"] {
                 try await replay(history: try await third.engine.wholeHistory(of: id), against: new)
