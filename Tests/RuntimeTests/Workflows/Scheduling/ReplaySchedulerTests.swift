@@ -180,4 +180,12 @@ import Testing
         for waiter in scheduler.withLock({ $0.removeAll() }) { waiter.resume(throwing: CancellationError()) }
         await first.value
     }
+
+    @Test("a message that has arrived after the history was read counts as waiting")
+    func arrivedMessage() {
+        var inbox = Inbox(nil)
+        let key = StepKey("signal/paid", 0)
+        _ = inbox.add(key, RecordedOutcome(place: EventPosition(time: 7, kind: .message, key: key), outcome: .done))
+        #expect(inbox.earliest()?.time == 7)
+    }
 }

@@ -79,8 +79,9 @@ struct Inbox {
     /// - Parameter boxes: nil for all, but first those that the function has read.
     func earliest(in boxes: Set<ByteText>? = nil) -> Waiting? {
         if boxes == nil, let message = earliest(in: Set(next.keys)) { return message }
-        let names = boxes?.sorted() ?? recorded?.boxes.sorted().map { name, _ in name } ?? []
-        return names.compactMap { box -> Waiting? in
+        // A worker gets the messages that came while its task was waiting as arrivals.
+        let names = boxes ?? Set(arrived.keys.map(\.name)).union(recorded?.boxes.members.map(\.key) ?? [])
+        return names.sorted().compactMap { box -> Waiting? in
             guard Mailbox(box)?.kind != .awakeable else { return nil }
             let key = StepKey(box.text, next[box] ?? 0)
             return (arrived[key]?.place.time ?? recorded?.messages[key]?.sentAt).map { (box, $0) }
