@@ -345,6 +345,9 @@ class Execution(WorkflowLoop):
     def is_in_cleanup(self) -> bool:
         return _cleanup.is_running()
 
+    async def is_patched(self, change: str) -> bool:
+        return await self.ask(frames.PATCHED, change) == b"true"
+
     def waits_in_cleanup(self, branch: Branch) -> bool:
         # The end of a task group alone does not count, because it may wait for tasks that need this cancellation.
         if not branch.is_in_call and not branch.helpers:

@@ -21,6 +21,7 @@ log = logging.getLogger("flotilla")
 # A turn with more rounds of callbacks is taken for a busy loop, which would block the whole application.
 _ROUNDS_MAX = 500_000
 _UNWINDINGS_MAX = 100
+_STOPPED_PATCH = "flotilla.await-stopped-task"
 
 
 class Scope:
@@ -137,6 +138,8 @@ class Branch(asyncio.Task[Any]):
     #: How many tasks have this one as their `cleans_for`.
     helpers = 0
     was_cancelled = False
+    #: The task that has tried to cancel this one after the run's cancellation had ended it.
+    _late_canceller: "Branch | None" = None
     #: The task that has passed this one to `asyncio.wait`, while it waits.
     _silent_watcher: "Branch | None" = None
     _missed: BaseException | None = None
@@ -177,7 +180,7 @@ class Branch(asyncio.Task[Any]):
             # The run's cancellation has ended it first, and its canceller is likely to drop that exception.
             self.was_cancelled = True
             if isinstance(canceller := asyncio.current_task(self.get_loop()), Branch):
-                canceller._missed = self._exception
+                canceller._missed, self._late_canceller = self._exception, canceller
         self._reason = () if msg is None else (msg,)
         return super().cancel(msg)
 
@@ -267,7 +270,15 @@ class Branch(asyncio.Task[Any]):
 
     def __await__(self) -> Generator[Any, None, Any]:
         self._tell_reader()
+        if self._late_canceller is not None and self._late_canceller is asyncio.current_task(self.get_loop()):
+            return self._end_as_cancelled().__await__()
         return super().__await__()
+
+    async def _end_as_cancelled(self) -> Any:
+        """The canceller expects `CancelledError`, and another error would skip the rest of its cleanup."""
+        if await cast(WorkflowLoop, self.get_loop()).is_patched(_STOPPED_PATCH):
+            raise asyncio.CancelledError(*self._reason)
+        return self.result()
 
     def result(self) -> Any:
         self._tell_reader()
@@ -389,6 +400,10 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
 
     def note_siblings(self, problem: BaseException, tasks: list[Any]) -> None:
         """Receives the tasks whose outcomes an exception hides."""
+
+    async def is_patched(self, change: str) -> bool:
+        """Whether the run follows a change of the SDK's own."""
+        return True
 
     def waits_in_cleanup(self, branch: Branch) -> bool:
         """Whether a suspended task is in cleanup code, or works for such code."""

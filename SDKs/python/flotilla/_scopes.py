@@ -73,7 +73,7 @@ class Compensation:
         execution.pause_if_bug(problem, is_thrown_next=not has_tasks and not has_new_cause)
         if has_tasks:
             await _end_tasks_in(scope, execution, branch)
-        is_revised = not (has_new_cause and self._undos) or await execution.ask(frames.PATCHED, _CAUSE_PATCH) == b"true"
+        is_revised = not (has_new_cause and self._undos) or await execution.is_patched(_CAUSE_PATCH)
         call = execution.calls[scope.number] = Call(execution, scope.number, branch)
         call.is_cancellable = False
         execution.leave(scope, problem, is_revised)

@@ -617,3 +617,28 @@ async def test_a_cleanup_step_that_fails_before_a_continuation_is_reported():
     async with node_with(looping) as node:
         await (await node.start(looping, 1, id="loop")).result()
         assert "release#0 has failed" in str((await node.get_run("loop~1").describe())["warnings"])
+
+
+@pytest.mark.parametrize("has_next_step", [False, True])
+async def test_stopping_a_task_that_the_cancellation_has_ended_skips_no_cleanup(has_next_step):
+    @flotilla.workflow
+    async def order() -> None:
+        async with flotilla.compensating() as saga:
+            reminder = asyncio.create_task(asyncio.sleep(3600))
+            try:
+                await work()
+            finally:
+                reminder.cancel()
+                with contextlib.suppress(asyncio.CancelledError):
+                    await reminder
+                await effect("unlock")
+            saga.undo(effect, "refund")
+            if has_next_step:
+                await effect("ship")
+
+    async with node_with(order) as node:
+        run = await cancel_during_work(node, order)
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+        await replay([order], await run.history())
+    assert effects == ["work", "unlock", "refund"]
