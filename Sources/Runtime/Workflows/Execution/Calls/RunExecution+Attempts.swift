@@ -28,6 +28,7 @@ extension RunExecution {
     ) async throws -> (PendingCall.Reply, (any Error)?) {
         let isOverdue = outlastsOverdueTimer(step, scope)
         releaseReceipts(hasReplayed: true)
+        try recordOldSDKPatches()
         try await untilWritten()
         if recorded.hasTimeout || recorded.interruptedAt != 0 && cancel.isMade { markIfCleanup(step) }
         let tried = recorded.attempts[step]

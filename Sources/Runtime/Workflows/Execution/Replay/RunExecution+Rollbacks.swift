@@ -105,9 +105,13 @@ extension RunExecution {
 
     /// Call this when a patch without a record is false. A run that takes `b` in `if patched(b) … else if patched(a)`
     /// never asks for `a`, so after the rollback of `b` it looks older than both.
-    /// - Returns: whether `checkShadowedPatches` records the answer.
+    /// - Returns: whether the answer is recorded later.
     func defersOldSide(of id: String) -> Bool {
-        guard !id.hasPrefix(StepKey.sdkPatchPrefix) else { return false }
+        guard !id.hasPrefix(StepKey.sdkPatchPrefix) else {
+            guard isUpgraded else { return false }
+            state.withLock { $0.oldSDKPatches.append(StepKey(StepKey.patchPrefix + id, 0)) }
+            return true
+        }
         let (isDeferred, lacksEarlierPatch) = state.withLock { state in
             let position = state.scheduler.position.ofRecords
             let taken = state.unclaimed.takenPatches(at: position, in: recorded)
@@ -116,6 +120,14 @@ extension RunExecution {
         }
         if lacksEarlierPatch { warn(ReplayMarker(.shadowed, RecordKey(.step, StepKey(id, 0)))) }
         return isDeferred
+    }
+
+    /// Call this before a step starts. Bad code may reach an SDK's patch too early, and if it then pauses, a recorded
+    /// answer would outlast its rollback.
+    func recordOldSDKPatches() throws {
+        for patch in state.withLock({ exchange(&$0.oldSDKPatches, with: []) }) {
+            try record(PatchAnswer(isTaken: false, isImmediate: true), as: patch)
+        }
     }
 
     /// Call this when the replay has delivered all that it can, because the code may ask for the taken patch next.

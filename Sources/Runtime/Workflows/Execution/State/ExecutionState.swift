@@ -49,6 +49,8 @@ struct ExecutionState {
     var branchOrder = BranchOrder()
     /// The false patches that are not recorded yet, with the unclaimed ones that the run took in their place.
     var shadowedPatches: [(asked: StepKey, taken: [StepKey])] = []
+    /// The false patches of an SDK that are not recorded yet.
+    var oldSDKPatches: [StepKey] = []
     /// The steps that the run's cancellation has kept from starting.
     var preemptedSteps: [(key: StepKey, followsError: Bool)] = []
     var tokens = TokenMask()

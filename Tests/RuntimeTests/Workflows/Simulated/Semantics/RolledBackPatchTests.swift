@@ -260,4 +260,27 @@ import Testing
             }
         }
     }
+
+    @Test("bad code that reaches an SDK's patch early does not decide it for the code after the rollback")
+    func earlyPatchOfSDK() async throws {
+        @Sendable func code(isBad: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                if !isBad {
+                    try await world.step("ship", context)
+                    _ = try await context.receive(Semantics.proceed)
+                }
+                if try await context.patched("flotilla.cleanup") { try await world.step("unlock", context) }
+                if isBad { throw Semantics.Declined() }
+            }
+            return [workflow]
+        }
+        try await play(code(isBad: false)) { simulation in
+            try await deploy(code(isBad: true), simulation)
+            try #require(try await simulation.status() == .paused)
+            try await deploy(code(isBad: false), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["ship", "unlock"])
+    }
 }
