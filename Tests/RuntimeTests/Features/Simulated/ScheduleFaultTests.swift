@@ -156,7 +156,10 @@ struct ScheduleFaultTests {
                 await simulation.advance(by: .seconds(12))
                 let known = try await Self.description("s", simulation)
                 let runs = try await Self.runs("slow", simulation).sorted { $0.startedAt < $1.startedAt }
-                #expect(runs.count == known.fired && Set(runs.map(\.workflowID)).count == runs.count, "seed \(seed)")
+                let now = try await Self.now(simulation)
+                #expect(
+                    runs.count == known.fired && Set(runs.map(\.workflowID)).count == runs.count,
+                    "seed \(seed): \(known), \(runs.map(\.workflowID)), at \(now)")
                 // Never two at a time.
                 for (one, next) in zip(runs, runs.dropFirst()) {
                     let ended = try #require(one.finishedAt, "seed \(seed): \(one) and \(next) run at the same time")
@@ -165,7 +168,7 @@ struct ScheduleFaultTests {
                 let ended = overlap == .skip ? WorkflowStatus.completed : .cancelled
                 #expect(runs.dropLast().allSatisfy { $0.status == ended }, "seed \(seed): \(runs.map(\.status))")
                 let firings = known.fired + known.skipped + known.queued
-                let passed = (try await Self.now(simulation) - (runs.first?.startedAt ?? 0)) / (10 * Self.second) + 1
+                let passed = (now - (runs.first?.startedAt ?? 0)) / (10 * Self.second) + 1
                 #expect(Int64(firings) >= passed - 1 && Int64(firings) <= passed, "seed \(seed): \(known)")
                 #expect(overlap == .skip ? known.skipped > known.fired : known.fired > known.skipped, "seed \(seed)")
             }
