@@ -172,17 +172,33 @@ func TestAWrapperThatIsAlsoDeferredMakesNoOtherStepCleanup(t *testing.T) {
 	})
 }
 
-func finishOrder(w *Context, effects *journal, isDone *bool) {
-	if !*isDone {
-		_ = effects.do(w, "rollback")
+func settleOrder(w *Context, effects *journal, charges bool, isDone *bool) error {
+	if charges {
+		return effects.do(w, "charge")
+	} else if !*isDone {
+		return effects.do(w, "rollback")
 	}
-	_ = effects.do(w, "unlock")
+	return nil
+}
+
+func TestAFunctionThatIsDeferredWithOtherArgumentsIsNoCleanup(t *testing.T) {
+	cancelDuring(t, "", "cancelled", func(w *Context, effects *journal, last func() error) error {
+		isDone := false
+		defer settleOrder(w, effects, false, &isDone)
+		isDone = last() == nil
+		return settleOrder(w, effects, true, &isDone)
+	})
 }
 
 func TestADeferredStepRunsBehindOneThatItsConditionSkips(t *testing.T) {
 	cancelDuring(t, "unlock", "completed", func(w *Context, effects *journal, last func() error) error {
 		isDone := false
-		defer finishOrder(w, effects, &isDone)
+		defer func() {
+			if !isDone {
+				_ = effects.do(w, "rollback")
+			}
+			_ = effects.do(w, "unlock")
+		}()
 		err := last()
 		isDone = true
 		return err
