@@ -20,8 +20,10 @@ import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
 import com.fasterxml.jackson.databind.ser.ContextualSerializer;
 import java.io.IOException;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Objects;
+import java.util.Set;
 
 /** Records the registered exceptions inside another like thrown ones. Jackson would pass the message to a constructor. */
 @SuppressWarnings("serial")
@@ -75,6 +77,8 @@ final class HeldErrors {
         @Override
         public void serialize(Throwable error, JsonGenerator out, SerializerProvider provider) throws IOException {
             List<Throwable> outer = holders.get();
+            // Each field of the outermost one gets its own chance.
+            if (outer.size() == 1) isTooDeep.remove();
             if (outer.size() == DEPTH_MAX || outer.stream().anyMatch(one -> one == error)) isTooDeep.set(true);
             if (isTooDeep.get() != null) throw new IOException("too deep");
             outer.add(error);
@@ -95,7 +99,14 @@ final class HeldErrors {
         @Override
         public JsonSerializer<?> createContextual(SerializerProvider provider, BeanProperty property) throws JsonMappingException {
             JsonSerializer<?> annotated = usual.createContextual(provider, property);
-            return annotated == usual ? this : annotated;
+            if (!(annotated instanceof BeanSerializer own)) return annotated;
+            // Excluding Throwable's own members hides none of the user's data.
+            Set<String> kept = new HashSet<>(List.of("stackTrace", "suppressed", "localizedMessage", "cause"));
+            own.properties().forEachRemaining(each -> kept.add(each.getName()));
+            for (var all = usual.properties(); all.hasNext(); ) {
+                if (!kept.contains(all.next().getName())) return annotated;
+            }
+            return own != usual && own.usesObjectId() ? annotated : this;
         }
 
         @Override

@@ -73,7 +73,7 @@ class ErrorFieldTest {
 
     private record Masked(@JsonIgnoreProperties("token") Denied error) {}
 
-    private record Row(Missing error) {}
+    private record Row(@JsonIgnoreProperties("stackTrace") Missing error) {}
 
     private static final class Batch extends Refused {
         List<Missing> all;
@@ -81,6 +81,7 @@ class ErrorFieldTest {
         Throwable first;
         List<Batch> parts;
         Masked masked;
+        Missing reason;
         Prefixed prefixed;
         IllegalStateException unregistered;
 
@@ -208,8 +209,9 @@ class ErrorFieldTest {
         for (int i = 0; i < 30; i++) {
             error.parts.add(new Batch());
             error.parts.get(i).first = error;
+            error.parts.get(i).reason = new Missing("q");
         }
-        assertEquals(30, ((Batch) carried(error, REFUSED)).parts.size());
+        assertEquals("q", ((Batch) carried(error, REFUSED)).parts.get(29).reason.sku);
     }
 
     @Test
