@@ -113,7 +113,7 @@ class Attempt(Work):
             payload, is_exact = codec.check(result, is_internal=True)
         except Unencodable:
             # A step that returns a coroutine or a generator has not done its work.
-            if not codec.discards or isinstance(result, Awaitable | Generator | AsyncGenerator):
+            if not codec.discards or isinstance(result, Awaitable | Generator | AsyncGenerator | map | filter):
                 raise
             return encode(None), 0
         # Version 0.2.0 would pass the list to the model. Without it, the workflow records the defaults.

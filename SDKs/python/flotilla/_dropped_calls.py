@@ -28,7 +28,9 @@ def expects_result(code: CodeType, offset: int, name: str) -> bool:
 
     def is_read(at: int) -> bool:
         if instructions[at].opname in _OPERANDS:
-            return instructions[at + 1].opname.startswith(("COMPARE_OP", "CONTAINS_OP", "BINARY_"))
+            return instructions[at + 1].opname.startswith(("COMPARE_OP", "CONTAINS_OP", "BINARY_")) or (
+                instructions[at].opname == "LOAD_CONST" and instructions[at + 1].opname.startswith("FORMAT_")
+            )
         return instructions[at].opname.startswith(_READS)
 
     # The callee may be a built-in that calls the step, as in `calls.extend(map(step, items))`.

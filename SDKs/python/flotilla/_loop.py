@@ -115,6 +115,10 @@ def _is_run_cancelled(problem: object) -> bool:
     return isinstance(problem, RunCancelled)
 
 
+class _StoppedError(RunCancelled, asyncio.CancelledError):
+    """Both the run's cancellation and its caller have ended a task, so the handlers of either apply."""
+
+
 class Branch(asyncio.Task[Any]):
     """A task of a workflow function. It hashes by creation order, because asyncio keeps tasks in sets."""
 
@@ -277,7 +281,7 @@ class Branch(asyncio.Task[Any]):
     async def _end_as_cancelled(self) -> Any:
         """The canceller expects `CancelledError`, and another error would skip the rest of its cleanup."""
         if await cast(WorkflowLoop, self.get_loop()).is_patched(_STOPPED_PATCH):
-            raise asyncio.CancelledError(*self._reason)
+            raise _StoppedError(str(self._exception))
         return self.result()
 
     def result(self) -> Any:

@@ -19,7 +19,7 @@ _WRITE = re.compile(
     r"\b(insert|(?<!for )(?<!key )update|delete|merge|replace into|truncate|create|alter|drop|call)\s", re.I
 )
 _QUOTED = re.compile(r"""'[^']*'|"[^"]*"|`[^`]*`|--[^\n]*|/\*.*?\*/""", re.S)
-_LOCK = re.compile(r"\bfor (no key update|update|key share|share)\b", re.I)
+_LOCK = re.compile(r"\b(for\s+(no\s+key|update|key|share)|share\s+mode|updlock)\b", re.I)
 _WRITING_METHODS = ("add", "delete", "merge", "bulk_")
 _PATIENCE_SECONDS = 5
 _POLL_SECONDS = 0.1
@@ -55,7 +55,7 @@ class _Step:
         #: The threads on which it has used the session.
         self.threads: set[int] = set()
         #: The attributes that others have changed since they took its turn while its thread was running.
-        self.stale: set[tuple[object, str]] | None = None
+        self.stale: set[tuple[Any, str]] | None = None
 
     def take_turn(self) -> None:
         turns = self.turns
@@ -109,7 +109,7 @@ class _Step:
         return bool(turns.written or session.new or session.deleted or any(map(session.is_modified, session.dirty)))
 
     def settle(self, has_returned: bool) -> None:
-        if not self.session.is_active:
+        if not self.session.is_active and not self.inherits_writes:
             # A failed flush has ended the transaction, and the session refuses all work until a rollback.
             with contextlib.suppress(Exception):
                 self.session.rollback()
@@ -171,6 +171,11 @@ def _guarded(base: Any) -> type:
         if step := _step_on(session):
             step.end_turn()
 
+    def refresh(session: Any, instance: object, *args: object, **kwargs: object) -> None:
+        base.refresh(session, instance, *args, **kwargs)
+        if (step := _step_on(session)) and step.stale:
+            step.stale = {(state, key) for state, key in step.stale if state.obj() is not instance}
+
     def close(session: Any) -> None:
         turns, step = vars(session)[_TURNS], _step_on(session)
         with turns.changed:
@@ -186,6 +191,7 @@ def _guarded(base: Any) -> type:
 
     members: dict[str, object]
     members = {"__getattribute__": get, "commit": commit, "rollback": rollback, "close": close, _TURNS: None}
+    members["refresh"] = refresh
     # A refresh tests its session before it reads the row's key, which the current turn may change.
     members["__bool__"] = lambda session: session.info is not None
     return type(base.__name__, (base,), members)

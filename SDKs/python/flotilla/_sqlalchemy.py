@@ -24,6 +24,7 @@ class _Step:
         if not is_async:
             # No event tells of a change to a row that the thread's last step has loaded.
             self.used = vars(_thread).setdefault("used", self.used)
+            _thread.has_collected = False
 
 
 class _Use:
@@ -209,6 +210,10 @@ def starves_pool(connections: list[weakref.ref[Any]]) -> bool:
     # Another thread may be changing a session.
     with contextlib.suppress(Exception):
         if any(_has_waiters(each()) for each in connections):
+            # Relationships form cycles, which keep unreachable rows in their session.
+            if not vars(_thread).get("has_collected"):
+                _thread.has_collected = True
+                gc.collect()
             return not any(
                 getattr(each, "identity_map", None) or (each.in_transaction() and _uses[each].writers)
                 for each in list(_thread.used)

@@ -642,3 +642,21 @@ async def test_stopping_a_task_that_the_cancellation_has_ended_skips_no_cleanup(
             await run.result()
         await replay([order], await run.history())
     assert effects == ["work", "unlock", "refund"]
+
+
+async def test_a_stopped_task_still_raises_the_cancellation_of_its_run():
+    @flotilla.workflow
+    async def order() -> None:
+        reminder = asyncio.create_task(asyncio.sleep(3600))
+        try:
+            await work()
+            reminder.cancel()
+            await reminder
+        except flotilla.RunCancelled:
+            await effect("unlock")
+            raise
+
+    async with node_with(order) as node:
+        with pytest.raises(flotilla.RunCancelled):
+            await (await cancel_during_work(node, order)).result()
+    assert effects == ["work", "unlock"]

@@ -116,7 +116,7 @@ async def test_a_plain_helper_of_a_view_gets_the_results_that_it_uses():
         left = stock()
         if stock() in (1, 2) or stock() == sent or stock() not in (0, 1):
             return None
-        return ["sold" if stock() else "refused", "sold" if left else "refused", stock() == 0, f"{stock()}"]
+        return ["sold" if stock() else "refused", "sold" if left else "refused", stock() == 0, f"{stock():>1}"]
 
     assert buy() == ["refused", "refused", True, "0"]
     assert sent == ["hello"]
@@ -158,3 +158,16 @@ async def test_a_call_outside_workflows_is_logged_only_if_it_is_dropped(step, ca
     step(4)
     assert [each.levelname for each in caplog.records] == ["ERROR"]
     assert "step 'echo'" in caplog.text
+
+
+async def test_a_step_without_a_result_fails_if_it_returns_lazy_work():
+    @flotilla.step
+    def send() -> None:
+        return map(print, "a")
+
+    @flotilla.workflow
+    async def order() -> None:
+        await send()
+
+    with pytest.raises(flotilla.RunFailed):
+        await result_of(order)

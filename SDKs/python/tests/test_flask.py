@@ -342,7 +342,8 @@ async def test_a_change_is_retried_if_its_value_went_stale_during_the_wait(app, 
     assert await notes_after(app, body) == ["abc"]
 
 
-async def test_a_reader_that_has_lost_its_turn_does_not_overwrite_a_change(app):
+@pytest.mark.parametrize("refreshes", [False, True])
+async def test_a_reader_that_has_lost_its_turn_does_not_overwrite_a_change(app, refreshes):
     has_read, has_changed = threading.Event(), threading.Event()
 
     @flotilla.step
@@ -350,11 +351,14 @@ async def test_a_reader_that_has_lost_its_turn_does_not_overwrite_a_change(app):
         db.session.add(Note(text="a"))
         db.session.commit()
 
-    @flotilla.step(retry=flotilla.Retry(2, delay=0.001))
+    @flotilla.step(retry=flotilla.Retry(1 if refreshes else 2, delay=0.001))
     def slow() -> None:
         text = (note := Note.query.one()).text
         has_read.set()
         assert has_changed.wait(30)
+        if refreshes:
+            db.session.refresh(note)
+            text = note.text
         note.text = text + "c"
         db.session.commit()
 
@@ -384,3 +388,23 @@ async def test_a_caught_database_error_does_not_break_later_steps(app):
             await note(text)
 
     assert await notes_after(app, body) == ["a", "b"]
+
+
+async def test_a_caught_database_error_does_not_hide_the_loss_of_earlier_writes(app):
+    @flotilla.step
+    def note(text: str) -> None:
+        db.session.add(Note(text=text))
+        with contextlib.suppress(IntegrityError):
+            db.session.flush()
+
+    @flotilla.step
+    def commit() -> None:
+        db.session.commit()
+
+    async def body():
+        await note("a")
+        await note("a")
+        await commit()
+
+    with pytest.raises(flotilla.RunFailed, match="PendingRollbackError"):
+        await notes_after(app, body)

@@ -203,16 +203,17 @@ async def test_a_thread_whose_rows_are_in_use_is_not_ended_for_the_pool(session,
     monkeypatch.setattr(_sqlalchemy, "_has_waiters", lambda _: True)
 
     @flotilla.step
-    def read() -> list[bool]:
+    def read(keeps_rows: bool) -> bool:
         rows = session.query(Note).all()
-        answers = [_sqlalchemy.starves_pool(_sqlalchemy.left_open())]
-        session.expunge(*rows)
-        answers.append(_sqlalchemy.starves_pool(_sqlalchemy.left_open()))
+        rows.append(rows)
+        if not keeps_rows:
+            del rows
+        answer = _sqlalchemy.starves_pool(_sqlalchemy.left_open())
         session.remove()
-        return answers
+        return answer
 
     @flotilla.workflow
     async def order() -> list[bool]:
-        return await read()
+        return [await read(True), await read(False)]
 
     assert await result_of(order) == [False, True]
