@@ -147,6 +147,8 @@ class Branch(asyncio.Task[Any]):
     #: The task that has passed this one to `asyncio.wait`, while it waits.
     _silent_watcher: "Branch | None" = None
     _missed: BaseException | None = None
+    #: The run's cancellation, if this task has got it as a `_StoppedError`.
+    _stopped_by: BaseException | None = None
     #: The task whose call has this one as a scope. The engine then decides when to cancel it.
     caller: "Branch | None" = None
     _reason: tuple[object, ...] = ()
@@ -275,7 +277,11 @@ class Branch(asyncio.Task[Any]):
     def __await__(self) -> Generator[Any, None, Any]:
         self._tell_reader()
         if self._late_canceller is not None and self._late_canceller is asyncio.current_task(self.get_loop()):
-            return self._end_as_cancelled().__await__()
+            # A `TaskGroup` ignores a `CancelledError`, so only code that names that class gets one.
+            names = sys._getframe(1).f_code.co_names
+            if "CancelledError" in names:
+                self._late_canceller._stopped_by = self._exception
+                return self._end_as_cancelled().__await__()
         return super().__await__()
 
     async def _end_as_cancelled(self) -> Any:
@@ -306,6 +312,8 @@ class Branch(asyncio.Task[Any]):
         silent, self._silent_watcher = self._silent_watcher, None
         if self.was_cancelled:
             return
+        if self._stopped_by is not None and self.cancelled():
+            self.has_heard, self._missed = False, self._stopped_by
         missed = self.missed_cancellation
         for _, watcher in watchers:
             watcher._missed = watcher._missed or missed

@@ -171,10 +171,11 @@ def _guarded(base: Any) -> type:
         if step := _step_on(session):
             step.end_turn()
 
-    def refresh(session: Any, instance: object, *args: object, **kwargs: object) -> None:
-        base.refresh(session, instance, *args, **kwargs)
+    def refresh(session: Any, instance: object, attribute_names: Any = None, *args: object, **kwargs: object) -> None:
+        base.refresh(session, instance, attribute_names, *args, **kwargs)
         if (step := _step_on(session)) and step.stale:
-            step.stale = {(state, key) for state, key in step.stale if state.obj() is not instance}
+            own = [(state, key) for state, key in step.stale if state.obj() is instance]
+            step.stale -= {(state, key) for state, key in own if not attribute_names or key in attribute_names}
 
     def close(session: Any) -> None:
         turns, step = vars(session)[_TURNS], _step_on(session)

@@ -660,3 +660,28 @@ async def test_a_stopped_task_still_raises_the_cancellation_of_its_run():
         with pytest.raises(flotilla.RunCancelled):
             await (await cancel_during_work(node, order)).result()
     assert effects == ["work", "unlock"]
+
+
+async def test_a_group_does_not_swallow_the_cancellation_that_a_stopped_task_raises():
+    async def pack():
+        reminder = asyncio.create_task(asyncio.sleep(3600))
+        await work()
+        reminder.cancel()
+        try:
+            await reminder
+        except (asyncio.CancelledError, flotilla.RunCancelled):
+            await effect("unlock")
+            with contextlib.suppress(flotilla.RunCancelled):
+                await asyncio.sleep(1)
+            raise
+
+    @flotilla.workflow
+    async def order() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(pack())
+        await effect("ship")
+
+    async with node_with(order) as node:
+        with pytest.raises(flotilla.RunCancelled):
+            await (await cancel_during_work(node, order)).result()
+    assert effects == ["work", "unlock"]
