@@ -18,7 +18,12 @@ extension RunListener {
                 }
                 return (state.lifecycle.beginDrain(reason), state.lifecycle.undoneDrains)
             }
-            if isFirst { didBeginDrain() } else if reason == .pause { execution.executor.wake() }
+            if isFirst {
+                didBeginDrain()
+            } else if reason == .pause, !(self is RemoteListener) {
+                // The execution that stands for a worker's has no steps, so it would stop at once.
+                execution.executor.wake()
+            }
             // A closing worker may have less time than a pause has left.
             if isFirst || gracePeriod != nil { execution.haltAfterGracePeriod(gracePeriod, ofDrain: number) }
         }

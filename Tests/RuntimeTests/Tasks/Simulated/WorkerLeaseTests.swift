@@ -367,6 +367,21 @@ struct WorkerLeaseTests {
         #expect(repeated == [])
     }
 
+    @Test("a second reason to drain does not cut the grace period of a worker's step", arguments: [false, true])
+    func secondDrain(isHeld: Bool) async throws {
+        try await withRun(of: 6) { simulation, owner in
+            if isHeld { try await simulation.node(owner).holdFleet() }
+            try await simulation.control("a", .pause)
+            if !isHeld { try await simulation.control("a", .cancel) }
+            await simulation.advance(by: .seconds(8))
+            if isHeld { try await simulation.node(owner).resumeFleet() }
+            try await simulation.control("a", .resume)
+            await simulation.advance(by: .seconds(20))
+            #expect(try await simulation.ask { try await $0.describe("a").info.status.isFinished })
+        }
+        #expect(repeated == [])
+    }
+
     @Test("a stalled worker gives its runs up and takes no others until it recovers")
     func stall() async throws {
         try await withRun(of: 5) { (simulation, _) throws in

@@ -191,6 +191,7 @@ extension RunExecution {
         let reply = try await schedule(record, .wait) { [self] in
             wait(record, until: nil)
             guard recorded.relations?.number(of: step) == nil else { return }
+            do { try recordOldSDKPatches() } catch { return fail(record, error) }
             do throws(WorkflowError) {
                 if message.options != nil { try environment.context.featureLevel.requireStartOptions(message.options) }
             } catch {

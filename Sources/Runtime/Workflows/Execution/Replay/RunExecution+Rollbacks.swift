@@ -122,7 +122,7 @@ extension RunExecution {
         return isDeferred
     }
 
-    /// Call this before a step starts. Bad code may reach an SDK's patch too early, and if it then pauses, a recorded
+    /// Call this before an effect starts. Bad code may reach an SDK's patch too early, and if it then pauses, a recorded
     /// answer would outlast its rollback.
     func recordOldSDKPatches() throws {
         for patch in state.withLock({ exchange(&$0.oldSDKPatches, with: []) }) {
