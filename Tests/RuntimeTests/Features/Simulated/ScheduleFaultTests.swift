@@ -154,6 +154,9 @@ struct ScheduleFaultTests {
                     simulation.restart(victim)
                 }
                 await simulation.advance(by: .seconds(12))
+                // No firing may fall between the two reads.
+                let next = try await Self.description("s", simulation).next[0]
+                if try await next - Self.now(simulation) < Self.second { await simulation.advance(by: .seconds(2)) }
                 let known = try await Self.description("s", simulation)
                 let runs = try await Self.runs("slow", simulation).sorted { $0.startedAt < $1.startedAt }
                 let now = try await Self.now(simulation)
