@@ -218,3 +218,14 @@ func TestAWrapperWhoseDeferredStepHasBecomeNeedlessMakesNoStepCleanup(t *testing
 		return phase(func() error { return effects.do(w, "charge") })
 	})
 }
+
+func TestTheStepAfterARaceThatTheCancellationHasEndedGetsIt(t *testing.T) {
+	cancelDuring(t, "", "cancelled", func(w *Context, effects *journal, last func() error) error {
+		timer := Go(w, func(w *Context) (None, error) { return none, Sleep(w, time.Hour) })
+		must(t, last())
+		if _, err := First(w, timer); err != nil {
+			return err
+		}
+		return effects.do(w, "ship")
+	})
+}

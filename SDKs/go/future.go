@@ -113,7 +113,7 @@ func isCancellation(err error) bool {
 // Get waits for the branch, and returns its result. If the caller is cancelled and the branch is not, it returns
 // context.Canceled.
 func (f *Future[T]) Get(w *Context) (value T, err error) {
-	if _, err := First(w, f); err != nil {
+	if _, err := waitForFirst(w, []AnyFuture{f}, true); err != nil {
 		return value, err
 	}
 	f.wasSeen = true
@@ -155,7 +155,15 @@ func (f *future) isEnding() bool {
 // First waits until one of the futures has finished, and returns the index of the one that finished first. Use it
 // instead of the select statement. The others keep running until you cancel them. If the caller is cancelled and the
 // futures are not, it returns context.Canceled.
-func First(w *Context, futures ...AnyFuture) (int, error) {
+//
+// A future that has failed or was cancelled has finished too, so check the winner's error with Get. Without that, the
+// caller's next call gets the run's cancellation.
+func First(w *Context, futures ...AnyFuture) (int, error) { return waitForFirst(w, futures, false) }
+
+// firstPatch is missing from histories in which the calls after First have ignored the run's cancellation.
+const firstPatch = "flotilla.cancel-after-first"
+
+func waitForFirst(w *Context, futures []AnyFuture, readsResult bool) (int, error) {
 	b, err := w.caller()
 	if err != nil {
 		return -1, err
@@ -181,7 +189,13 @@ func First(w *Context, futures ...AnyFuture) (int, error) {
 			}
 		}
 		if first >= 0 {
-			b.hasHeard = b.hasHeard || states[first].hasHeard
+			if states[first].hasHeard && !b.hasHeard {
+				isStillOwed := false
+				if !readsResult {
+					isStillOwed, _ = Patched(w, firstPatch) // A cancelled branch starts no step anyway.
+				}
+				b.hasHeard = !isStillOwed
+			}
 			return first, nil
 		}
 		// A branch that is cancelled too is waited for, so that its compensation comes before the caller's.
