@@ -19,6 +19,7 @@ package enum HistoryJSON {
         if let deeds = history.deeds { object["deeds"] = .array(deeds.map(value)) }
         if let semantics = history.semantics { object["semantics"] = .integer(Int64(semantics)) }
         if let calls = history.startedCalls { object["startedCalls"] = .array(calls.map(value)) }
+        if let headers = history.headers { object["headers"] = WorkflowJSON.document(headers.payload) }
         if let input = history.input { object["input"] = WorkflowJSON.document(input) }
         WorkflowJSON.addEnd(output: history.output, failure: history.failure, to: &object)
         return object
@@ -76,6 +77,7 @@ package enum HistoryJSON {
         case .checkpoint: break
         case .message(_, let sender, let failure):
             object["sender"] = .string(sender)
+            if let headers = event.headers { object["headers"] = WorkflowJSON.document(headers.payload) }
             if let principal = event.principal { object["principal"] = .string(principal) }
             WorkflowJSON.addEnd(output: nil, failure: failure, to: &object)
         case .reply(let failure): WorkflowJSON.addEnd(output: nil, failure: failure, to: &object)
@@ -108,6 +110,7 @@ extension WorkflowHistory {
             workflowID: try run.text("id"), runID: runID, type: try run.text("type"),
             version: UInt32(clamping: try run.number("version")), status: status, startedAt: try run.time("startedAt"))
         if run.has("finishedAt") { info.finishedAt = try run.time("finishedAt") }
+        if run.has("parent") { info.parent = try run.text("parent") }
         if run.has("owner") { info.owner = NodeID(try run.number("owner")) }
         guard let events = document["events"] else { throw HistoryField.error("has no events") }
         self.init(
@@ -116,6 +119,7 @@ extension WorkflowHistory {
             output: run.bytes("output"), failure: try run.failure,
             events: try events.elements.map { try WorkflowEvent(HistoryField($0, "an event")) },
             next: try document["next"]?.value.text)
+        headers = run.bytes("headers").map(RunHeaders.init(payload:))
         if run.has("semantics") { semantics = Int(clamping: try run.number("semantics")) }
         if run.has("startedCalls") {
             startedCalls = try run.elements("startedCalls").map { element in
@@ -175,6 +179,7 @@ extension WorkflowEvent {
             bytes: field.has("bytes") ? Int(clamping: try field.number("bytes")) : 0, value: field.bytes("value"),
             detail: detail)
         fingerprint = try field.fingerprint
+        headers = field.bytes("headers").map(RunHeaders.init(payload:))
         if field.has("principal") { principal = try field.text("principal") }
     }
 }

@@ -33,13 +33,21 @@ package protocol NodeOperations: Sendable {
     ) async throws -> WorkflowInfo
     /// - Parameter sender: whoever sends several; nil for a single one.
     func signalWorkflow(
-        _ id: String, namespace: String, name: String, value: JSONText, from sender: (name: String, number: UInt64)?
+        _ id: String, namespace: String, name: String, value: JSONText, from sender: (name: String, number: UInt64)?,
+        headers: RunHeaders?
     ) async throws
     /// - Parameter updateID: nil for a new one.
     /// - Returns: the update's id, and what became of it; nil when `wait` is over.
     func updateWorkflow(
-        _ id: String, namespace: String, name: String, input: JSONText, updateID: String?, wait: Duration
+        _ id: String, namespace: String, name: String, input: JSONText, updateID: String?, headers: RunHeaders?,
+        wait: Duration
     ) async throws -> (id: String, outcome: UpdateOutcome?)
+    /// - Returns: nil when `wait` is over.
+    func awaitUpdate(_ updateID: String, name: String, of id: String, namespace: String, wait: Duration) async throws
+        -> UpdateOutcome?
+    /// - Returns: nil when `wait` is over.
+    func awaitCheckpoint(_ key: String, of id: String, namespace: String, wait: Duration) async throws -> CheckpointPage
+        .Checkpoint?
     /// - Returns: JSON.
     func queryWorkflow(_ id: String, namespace: String, name: String, input: JSONText) async throws -> [UInt8]
     /// - Parameters:

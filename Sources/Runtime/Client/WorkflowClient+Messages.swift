@@ -38,6 +38,28 @@ extension WorkflowClient {
         return try decodeReply(reply.outcome, of: id, to: updateID)
     }
 
+    /// Sends an update, and returns after it is durable. Get its answer later with `result(of:_:updateID:timeout:)`.
+    /// - Throws: the errors of `update`, including `rejected` if a validator refuses it before it is recorded.
+    public func startUpdate<Input, Output>(
+        _ id: String, _ update: WorkflowUpdate<Input, Output>, _ input: Input, updateID: String
+    ) async throws {
+        let bytes = try encodeValue(input, "update '\(update.name)'")
+        let reply = try await perform(
+            Requests.Update(id: id, name: update.name, input: bytes, updateID: updateID, timeout: .zero))
+        if reply.failure != nil { _ = try decodeReply(reply.outcome, of: id, to: updateID) as Output }
+    }
+
+    /// Waits for the answer to an update that any client has sent.
+    /// - Parameter timeout: the maximum time to wait. Nil waits for as long as the run is open.
+    /// - Throws: the errors of `update`; `WorkflowError` with `notFound` if the run has no update with this ID.
+    public func result<Input, Output>(
+        of id: String, _ update: WorkflowUpdate<Input, Output>, updateID: String, timeout: Duration? = nil
+    ) async throws -> Output {
+        let reply = try await channel.base.wait(
+            for: Requests.UpdateResult(id: id, name: update.name, updateID: updateID, timeout: timeout))
+        return try decodeReply(reply.outcome, of: id, to: updateID)
+    }
+
     /// Sends a read-only query to an open or finished run, and returns the answer.
     ///
     /// The answer reflects everything that was acknowledged before the call. You can ask any node. A worker, or a node of

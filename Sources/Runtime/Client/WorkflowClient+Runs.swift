@@ -1,3 +1,4 @@
+import FlotillaRouting
 public import FlotillaRuns
 public import FlotillaValues
 public import FlotillaWorkflows
@@ -63,6 +64,20 @@ extension WorkflowClient {
         _ name: String, of id: String, from start: UInt64 = 0, limit: Int = 100
     ) async throws -> CheckpointPage {
         try await perform(Requests.Checkpoints(id: id, key: name, start: start, limit: limit))
+    }
+
+    /// Returns the last value that a run has recorded under a key, and waits for the first one.
+    /// - Parameter timeout: the maximum time to wait. Nil waits for as long as the run is open.
+    /// - Throws: `WorkflowError` with `timedOut`, `notFound` or `undecodableResult`, or with `wrongState` if the run has
+    ///   finished without a value.
+    public func checkpoint<Value: Decodable>(
+        _ key: String, of id: String, as type: Value.Type, timeout: Duration? = nil
+    ) async throws -> Value {
+        let page = try await channel.base.wait(for: Requests.LatestCheckpoint(id: id, key: key, timeout: timeout))
+        guard let latest = page.checkpoints.last else {
+            throw WorkflowError(.timedOut, "timed out waiting for checkpoint '\(key)' of workflow '\(id)'")
+        }
+        return try decodeResult(latest.value, "checkpoint '\(key)' of '\(id)'")
     }
 
     /// Returns a page of a run's history in chronological order, with the run's start and outcome.

@@ -119,7 +119,12 @@ final class HostLink: Sendable {
         }
         guard answer.kind == .failed else { return answer }
         if answer.flags.contains(.unstarted) { throw AttemptNotStarted() }
-        let error = ErrorJSON.error(answer.payload)
+        var error = ErrorJSON.error(answer.payload)
+        // Released callers could send any options here.
+        if var own = error as? WorkflowError, let delay = try? answer.options("retryAfter").duration("retryAfter") {
+            own.chosenBackoff = delay
+            error = own
+        }
         var isPermanent = answer.flags.contains(.permanent)
         if case .step(_, let step, _) = origin, let problem = step.heart.permanentProblem {
             isPermanent = isPermanent || WorkflowFailure(error).message.contains(problem.prefix(100))

@@ -8,21 +8,30 @@ import FlotillaWorkflows
 
 extension Node {
     func signalWorkflow(
-        _ id: String, namespace: String, name: String, value: JSONText, from sender: (name: String, number: UInt64)?
+        _ id: String, namespace: String, name: String, value: JSONText, from sender: (name: String, number: UInt64)?,
+        headers: RunHeaders?
     ) async throws {
         try Self.checkNamespace(namespace)
-        try await router.signal(id, name: name, value: value.bytes, from: sender)
+        try await router.signal(id, name: name, value: value.bytes, from: sender, headers: headers)
     }
 
     func updateWorkflow(
-        _ id: String, namespace: String, name: String, input: JSONText, updateID: String?, wait: Duration
+        _ id: String, namespace: String, name: String, input: JSONText, updateID: String?, headers: RunHeaders?,
+        wait: Duration
     ) async throws -> (id: String, outcome: UpdateOutcome?) {
         try Self.checkNamespace(namespace)
         let router = try await router
         let updateID = updateID ?? router.randomName()
         let outcome = try await router.update(
-            id, name: name, input: input.bytes, updateID: updateID, timeout: wait)
+            id, name: name, input: input.bytes, updateID: updateID, timeout: wait, headers: headers, validates: true)
         return (updateID, outcome)
+    }
+
+    func awaitUpdate(_ updateID: String, name: String, of id: String, namespace: String, wait: Duration) async throws
+        -> UpdateOutcome?
+    {
+        try Self.checkNamespace(namespace)
+        return try await router.outcome(ofUpdate: updateID, name: name, of: id, timeout: wait)
     }
 
     func queryWorkflow(_ id: String, namespace: String, name: String, input: JSONText) async throws -> [UInt8] {

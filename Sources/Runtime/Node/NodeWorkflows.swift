@@ -51,6 +51,13 @@ extension Node: NodeOperations {
         return try await nilIfNotFound { try await self.checkpoints(key, of: id, from: start, limit: limit) }
     }
 
+    func awaitCheckpoint(_ key: String, of id: String, namespace: String, wait: Duration) async throws -> CheckpointPage
+        .Checkpoint?
+    {
+        try Self.checkNamespace(namespace)
+        return try await router.checkpoint(key, of: id, timeout: wait)
+    }
+
     func workflowHistory(
         of id: String, namespace: String, after: String?, limit: Int, withValues: Bool
     ) async throws -> WorkflowHistory? {

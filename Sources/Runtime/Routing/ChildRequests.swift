@@ -50,6 +50,19 @@ package struct CloseChild: RunRequest {
     }
 }
 
+package struct CancelChild: RunRequest {
+    package typealias Reply = Nothing
+    package static let name = "cancelChild"
+    package var id: String
+    package var parent: RunID
+
+    package var subject: String? { id }
+    package func perform(on engine: WorkflowEngine) async throws -> Nothing {
+        try await engine.cancelChild(id, of: parent)
+        return Nothing()
+    }
+}
+
 package struct RetryChild: RunRequest {
     package typealias Reply = Nothing
     package static let name = "retryChild"

@@ -1,7 +1,7 @@
 import FlotillaActors
 import FlotillaIO
 import FlotillaRaft
-import FlotillaRuns
+package import FlotillaRuns
 package import FlotillaValues
 package import FlotillaWorkflows
 
@@ -16,10 +16,11 @@ package struct SendSignal: RunRequest {
     @Base64 package var value: [UInt8]
     package var sender: String
     package var number: UInt64
+    package var headers: RunHeaders?
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> Nothing {
-        try await engine.signal(id, name: signal, value: value, from: (sender, number))
+        _ = try await engine.send(Mailbox(.signal, signal), to: id, value, sender, number, headers: headers)
         return Nothing()
     }
 }
@@ -33,11 +34,21 @@ package struct SendUpdate: RunRequest {
     package var timeout: Duration
     /// True if the ID alone identifies the update. Older nodes compare the input anyway.
     package var isKnownByID: Bool?
+    package var headers: RunHeaders?
+    /// True if the sender can ask a validator first.
+    var validates: Bool?
 
     /// Neither member while it is not answered.
     package struct Reply: Codable, Sendable {
         @Base64 package var output: [UInt8]?
         package var failure: WorkflowFailure?
+        /// Set if nothing was sent, because that node has to validate the update.
+        var validator: UpdateValidation.Place?
+
+        package init(_ outcome: UpdateOutcome?) {
+            output = if case .replied(let output)? = outcome { output } else { nil }
+            if case .rejected(let failure)? = outcome { self.failure = failure }
+        }
 
         package var outcome: UpdateOutcome? { failure.map(UpdateOutcome.rejected) ?? output.map(UpdateOutcome.replied) }
     }
@@ -45,13 +56,31 @@ package struct SendUpdate: RunRequest {
     package var subject: String? { id }
     package var patience: Duration { timeout + .seconds(10) }
     package func perform(on engine: WorkflowEngine) async throws -> Reply {
-        switch try await engine.update(
-            id, name: update, input: input, updateID: updateID, timeout: timeout, comparesInput: isKnownByID != true)
-        {
-        case nil: Reply(output: nil)
-        case .replied(let output)?: Reply(output: output)
-        case .rejected(let failure)?: Reply(output: nil, failure: failure)
+        if validates == true, let node = try await engine.validatingNode(ofUpdate: updateID, name: update, of: id) {
+            var reply = Reply(nil)
+            reply.validator = UpdateValidation.Place(node: node, group: engine.environment.group)
+            return reply
         }
+        return Reply(
+            try await engine.update(
+                id, name: update, input: input, updateID: updateID, timeout: timeout,
+                comparesInput: isKnownByID != true, headers: headers))
+    }
+}
+
+package struct AwaitUpdate: RunRequest {
+    package typealias Reply = SendUpdate.Reply
+    package static let name = "awaitUpdate"
+    package static let namesPart = true
+    var id: String
+    var update: String
+    var updateID: String
+    var timeout: Duration
+
+    package var subject: String? { id }
+    package var patience: Duration { timeout + .seconds(10) }
+    package func perform(on engine: WorkflowEngine) async throws -> Reply {
+        Reply(try await engine.outcome(ofUpdate: updateID, name: update, of: id, timeout: timeout))
     }
 }
 
@@ -105,11 +134,13 @@ package struct BeatAwakeable: RunRequest {
 
 extension WorkflowRouter {
     package func signal(
-        _ id: String, name: String, value: [UInt8], from sender: (name: String, number: UInt64)?
+        _ id: String, name: String, value: [UInt8], from sender: (name: String, number: UInt64)?,
+        headers: RunHeaders? = nil
     ) async throws {
+        if headers != nil { try core.featureLevel.requireRelease4(for: "headers") }
         // The same for every try.
         let (sender, number) = sender ?? (randomName(), 1)
-        let request = SendSignal(id: id, signal: name, value: value, sender: sender, number: number)
+        let request = SendSignal(id: id, signal: name, value: value, sender: sender, number: number, headers: headers)
         _ = try await perform(request, on: id)
     }
 
@@ -137,16 +168,51 @@ extension WorkflowRouter {
 
     /// - Returns: nil when the time is over.
     package func update(
-        _ id: String, name: String, input: [UInt8], updateID: String, timeout: Duration?, isKnownByID: Bool = false
+        _ id: String, name: String, input: [UInt8], updateID: String, timeout: Duration?, isKnownByID: Bool = false,
+        headers: RunHeaders? = nil, validates: Bool = false
     ) async throws -> UpdateOutcome? {
+        if headers != nil { try core.featureLevel.requireRelease4(for: "headers") }
+        var request = SendUpdate(
+            id: id, update: name, input: input, updateID: updateID, timeout: .zero,
+            isKnownByID: isKnownByID ? true : nil, headers: headers, validates: validates ? true : nil)
+        return try await longPoll(for: timeout) { wait in
+            request.timeout = wait
+            let reply = try await perform(request, on: id)
+            request.validates = nil
+            guard let place = reply.validator else { return reply.outcome }
+            if let refusal = try await UpdateValidation(router: self, update: request).refusal(at: place) {
+                return .rejected(refusal)
+            }
+            return try await perform(request, on: id).outcome
+        }
+    }
+
+    /// - Returns: nil if the timeout expires.
+    package func outcome(ofUpdate updateID: String, name: String, of id: String, timeout: Duration?) async throws
+        -> UpdateOutcome?
+    {
+        try core.featureLevel.requireRelease4(for: "waits for an earlier update")
+        return try await longPoll(for: timeout) {
+            try await perform(AwaitUpdate(id: id, update: name, updateID: updateID, timeout: $0), on: id).outcome
+        }
+    }
+
+    /// - Returns: nil if the timeout expires.
+    package func checkpoint(_ key: String, of id: String, timeout: Duration?) async throws -> CheckpointPage.Checkpoint?
+    {
+        try core.featureLevel.requireRelease4(for: "waits for a checkpoint")
+        return try await longPoll(for: timeout) {
+            try await perform(AwaitCheckpoint(id: id, key: key, timeout: $0), on: id).checkpoints.last
+        }
+    }
+
+    private func longPoll<Value>(for timeout: Duration?, _ ask: (_ wait: Duration) async throws -> Value?) async throws
+        -> Value?
+    {
         let deadline = timeout.map { core.loop.now.advanced(by: $0) }
         while true {
             let left = deadline.map { max(.zero, core.loop.now.duration(to: $0)) }
-            let wait = min(left ?? Self.waitMax, Self.waitMax)
-            let request = SendUpdate(
-                id: id, update: name, input: input, updateID: updateID, timeout: wait,
-                isKnownByID: isKnownByID ? true : nil)
-            if let outcome = try await perform(request, on: id).outcome { return outcome }
+            if let value = try await ask(min(left ?? Self.waitMax, Self.waitMax)) { return value }
             if let deadline, core.loop.now >= deadline { return nil }
         }
     }

@@ -30,6 +30,7 @@ extension WorkflowRouter {
     private typealias Started = StartWithInfo.Reply
 
     private func begin(_ start: WorkflowStart, id: String?, wantsInfo: Bool) async throws -> Started {
+        if start.headers != nil { try core.featureLevel.requireRelease4(for: "headers") }
         let deadline = core.loop.now.advanced(by: Self.clusterPatience)
         while true {
             do {

@@ -22,6 +22,7 @@ extension StartWithInfo {
         writer.varint(10, start.admitBelow)
         if let options = start.start.options { writer.message(14) { options.write(to: &$0) } }
         if let signal = start.start.signal { writer.message(15) { signal.write(to: &$0) } }
+        if let headers = start.start.headers { writer.bytes(16, headers.payload) }
         switch start.placement {
         case .alone: break
         case .atHome: writer.bool(11, true)
@@ -59,6 +60,7 @@ extension StartWithInfo {
             case 15:
                 var inner = try reader.message()
                 request.start.signal = try StartSignal(from: &inner)
+            case 16: request.start.headers = RunHeaders(payload: try reader.bytes())
             default: try reader.skip()
             }
         }

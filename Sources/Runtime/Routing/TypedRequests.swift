@@ -45,15 +45,15 @@ package func decodeReply<Output: Decodable>(
     case .rejected(let failure)?:
         throw WorkflowError(.rejected, "workflow '\(id)' rejected '\(updateID)': \(failure)", failure: failure)
     case .replied(let output)?:
-        return try decoded(output, "the answer of '\(id)' to '\(updateID)'")
+        return try decodeResult(output, "the answer of '\(id)' to '\(updateID)'")
     }
 }
 
 package func decodeAnswer<Output: Decodable>(_ bytes: [UInt8], toQuery name: String) throws -> Output {
-    try decoded(bytes, "the answer to query '\(name)'")
+    try decodeResult(bytes, "the answer to query '\(name)'")
 }
 
-private func decoded<Value: Decodable>(_ bytes: [UInt8], _ what: String) throws -> Value {
+package func decodeResult<Value: Decodable>(_ bytes: [UInt8], _ what: String) throws -> Value {
     do {
         return try JSONCoding.decode(Value.self, from: bytes)
     } catch {

@@ -55,7 +55,10 @@ extension Run {
             return found(latest.recordedAt, .value(latest.value))
         case .message:
             return messages?.messages[key].map { message in
-                found(message.sentAt, .receipt(.message(key.occurrence, message.content, sender: message.sender)))
+                found(
+                    message.sentAt,
+                    .receipt(
+                        .message(key.occurrence, message.content, sender: message.sender, headers: message.headers)))
             }
         case .receipt:
             guard let receipt = messages?.receipt(of: key), let ask = messages?.asks[key] else { return nil }
@@ -116,6 +119,8 @@ extension RecordKey {
     /// Whether it is a step or a child of the user's.
     package var isEffect: Bool { kind == .step && (!key.name.text.hasPrefix("$") || ChildKey.isStart(key)) }
 
-    /// Whether it is one of those, or a signal to a run.
-    package var isEffectOrSignal: Bool { isEffect || kind == .step && key.name.text.hasPrefix("$signal/") }
+    /// Whether it is one of those, a signal to a run, or the cancellation of a child.
+    package var isEffectOrSignal: Bool {
+        isEffect || kind == .step && (key.name.text.hasPrefix("$signal/") || ChildKey.isCancel(key))
+    }
 }

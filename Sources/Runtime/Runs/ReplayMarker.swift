@@ -110,6 +110,10 @@ package struct ReplayMarker: Hashable, Sendable {
         case shadowed
         /// A message of this name and an overdue deadline were delivered against the order of their times.
         case misordered
+        /// The function has a validator for the update of this name.
+        case validated
+        /// The handler of this message was cancelled before it had finished.
+        case unfinished
     }
 
     package static let queuedChildren = ReplayMarker(.queued, RecordKey(.step, StepKey("children", 0)))

@@ -58,6 +58,11 @@ extension Run {
         func warning(_ marker: ReplayMarker) -> String? {
             if marker.kind == .uncollected || marker.kind == .preempted, cancellation == nil { return nil }
             if marker.kind == .uncancelled, status == .cancelled || cancellation == nil { return nil }
+            // A retry runs such a handler again.
+            if marker.kind == .unfinished, !isBaselineOfOperator, steps[marker.key]?.recordedAt ?? .max < replayBaseline
+            {
+                return nil
+            }
             guard corrected.contains(marker) else { return marker.warning }
             return
                 "calls of \(marker.call.kind) '\(marker.call.key.name)' were added, moved or changed among the recorded ones"
@@ -164,6 +169,9 @@ extension ReplayMarker {
         case .misordered:
             "a deadline passed while the run was not executing, and a message to '\(call.key.name)' could not be delivered "
                 + "on its side of that deadline; 'workflow history' has the times"
+        case .unfinished:
+            "the handler of \(call.key) was cancelled before it had finished; a function that returns or continues as new "
+                + "must wait for its handlers first"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
         case .retried, .redone, .restarted, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced,
             .inDoubt,
@@ -171,7 +179,7 @@ extension ReplayMarker {
             .inexact,
             .stale, .sentEarlier,
             .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared,
-            .queued, .ascending, .descending:
+            .queued, .ascending, .descending, .validated:
             nil
         }
     }

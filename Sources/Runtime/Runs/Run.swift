@@ -194,6 +194,7 @@ package struct Run: Sendable {
     package var attributes = RunAttributes()
     /// The trace that the start was asked for in.
     @Sparse package var trace: TraceContext?
+    package var headers: RunHeaders?
     /// The run and step that this one was forked from.
     @Sparse package var fork: ForkRun.Origin?
     /// Nil while nobody who is known did something to it.

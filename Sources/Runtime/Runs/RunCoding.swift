@@ -91,6 +91,7 @@ extension Run {
         writer.bool(117, isClosedByParentsTimeout)
         writer.bool(118, expectsCancellation)
         writer.signed(119, formerPauseAt)
+        if let headers { writer.bytes(120, headers.payload) }
     }
 
     package static func read(from reader: inout ProtobufReader) throws(WireError) -> (RunKey, Run) {
@@ -203,6 +204,7 @@ private struct RunHeader {
     var origin: SHA256Digest?
     var checkpointID: RunID?
     var trace: TraceContext?
+    var headers: RunHeaders?
     var fork: ForkRun.Origin?
     var lastPlace: Int64 = 0
     var traps: RunTraps?
@@ -301,6 +303,7 @@ private struct RunHeader {
         case 117: isClosedByParentsTimeout = try reader.bool()
         case 118: expectsCancellation = try reader.bool()
         case 119: formerPauseAt = try reader.signed()
+        case 120: headers = RunHeaders(payload: try reader.bytes())
         default: throw reader.unknownField(in: "a run")
         }
     }
@@ -329,7 +332,7 @@ private struct RunHeader {
         run.execution = execution
         run.origin = origin
         run.checkpointID = checkpointID
-        run.trace = trace
+        (run.trace, run.headers) = (trace, headers)
         run.fork = fork
         run.lastPlace = lastPlace
         run.traps = traps

@@ -24,6 +24,8 @@ public struct WorkflowHistory: Hashable, Codable, Sendable {
     public var events: [WorkflowEvent]
     /// The calls of an open run that have started and have no outcome yet. A replay check needs them. Nil without values.
     package var startedCalls: [StartedCall]? = nil
+    /// Nil without values.
+    package var headers: RunHeaders? = nil
     /// The cursor to pass as `after` for the next page, or nil on the last page.
     public var next: String?
 
@@ -80,6 +82,8 @@ public struct WorkflowEvent: Hashable, Codable, Sendable {
     public var principal: String? = nil
     /// A hash of the call's function and arguments, or of a sleep's duration. Nil if there is none, or without values.
     package var fingerprint: UInt64? = nil
+    /// The headers of a message. Nil without values.
+    package var headers: RunHeaders? = nil
     /// The kind of the event, and the data that is specific to that kind.
     public var detail: Detail
 
@@ -116,6 +120,7 @@ extension WorkflowHistory {
         output = withValues ? run.output : nil
         failure = run.failure
         deeds = run.deeds
+        headers = withValues ? run.headers : nil
         semantics = Int(run.semantics.rawValue)
         self.events = events
         self.next = next

@@ -168,7 +168,7 @@ extension WorkflowState {
         if let newer = newerType(ofObject: run, key) { run.type = newer }
         if case .reserved = start.placement { run.isListed = true }
         run.attributes = start.attributes
-        run.trace = start.trace
+        (run.trace, run.headers) = (start.trace, start.headers)
         if let parent = start.parent { run.withRelations { $0.parent = parent } }
         if let options = start.options, let gate = RunGate(options, context) {
             (run.gate, run.status) = (gate, .running)

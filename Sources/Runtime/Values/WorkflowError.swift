@@ -115,6 +115,8 @@ public struct WorkflowError: Error, Hashable, Sendable, CustomStringConvertible 
     package var ending: WorkflowFailure?
     /// A step that throws this error is not retried, whatever its policy says.
     package var isPermanent = false
+    /// The backoff that the error of a step in another language has chosen.
+    package var chosenBackoff: Duration?
 
     /// Creates an error from a code and a message.
     public init(_ code: Code, _ message: String, failure: WorkflowFailure? = nil) {

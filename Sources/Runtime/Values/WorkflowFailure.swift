@@ -48,6 +48,14 @@ extension WorkflowFailure {
         }
     }
 
+    package static let invalidUpdateType = "WorkflowError.invalidUpdate"
+
+    /// Describes the error of an update's validator.
+    package init(ofValidator error: any Error) {
+        self.init(withCauseOf: error)
+        type = Self.invalidUpdateType
+    }
+
     /// Describes an error and keeps its cause.
     package init(withCauseOf error: any Error) {
         self.init(error)

@@ -26,7 +26,9 @@ extension WorkflowHistory {
         shown.input = input.map(codec.shown)
         shown.output = output.map(codec.shown)
         shown.failure = failure?.mappingCause(codec.decode)
+        shown.headers = headers?.shown(by: codec)
         for (index, event) in events.enumerated() {
+            shown.events[index].headers = event.headers?.shown(by: codec)
             shown.events[index].value = event.value.map {
                 event.detail == .checkpoint ? codec.shownCheckpoint($0) : codec.shown($0)
             }

@@ -1,6 +1,13 @@
 import FlotillaIO
 import FlotillaValues
 
+/// An error that chooses the delay before a step's next attempt, for example from a `Retry-After` header.
+public protocol RetryAfterError: Error {
+    /// The delay, or nil for the policy's backoff. Neither `delayMax` nor jitter applies to it. The policy still limits
+    /// the attempts and their total time.
+    var retryAfter: Duration? { get }
+}
+
 /// The retry count, backoff and timeouts of a step.
 ///
 /// Attempts are counted across all owners of the run. Each failure is recorded before its backoff starts, so a failover
@@ -60,7 +67,9 @@ public struct RetryPolicy: Sendable {
     /// - Parameter left: nanoseconds until the time limit.
     func backoff(after error: any Error, _ attempt: Int, within left: Int64?, random: () -> UInt64) -> Int64? {
         let usual = pause(after: attempt, chance: Double(random() >> 11) / Double(1 << 53))
-        let pause = max(.zero, pauseFor?(error, usual) ?? usual).clampedNanoseconds
+        let chosen = (error as? any RetryAfterError)?.retryAfter ?? (error as? WorkflowError)?.chosenBackoff
+        let pause = max(.zero, chosen.map { min($0, DurationText.ageLimit) } ?? pauseFor?(error, usual) ?? usual)
+            .clampedNanoseconds
         guard left.map({ $0 > pause }) ?? true, attempts.map({ attempt < $0 }) ?? true,
             (error as? WorkflowError)?.isPermanent != true, isRetryable(error)
         else { return nil }

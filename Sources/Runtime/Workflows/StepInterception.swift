@@ -14,7 +14,12 @@ extension WorkflowContext {
     package func step<Result: Codable & Sendable>(
         _ call: StepCall, _ body: (StepContext) async throws -> Result
     ) async throws -> Result {
-        try await execution.step(call) { step in try await intercepting(call.name) { try await body(step) } }
+        try await execution.step(call) { step in
+            try await intercepting(call.name) {
+                interceptors.isEmpty
+                    ? try await body(step) : try await intercept(.step, call.name) { try await body(step) }
+            }
+        }
     }
 
     func step(_ call: StepCall, discarding body: (StepContext) async throws -> Void) async throws {

@@ -90,7 +90,7 @@ public struct WorkflowDefinition: RegisterableWorkflow {
     /// The media type of the input and the output.
     public let contentType: String
     /// The workflow function.
-    public let run: Run
+    public internal(set) var run: Run
     /// The queue whose workers run the code; nil where the node does.
     package var queue: String?
     /// See `RegisterableWorkflow.strict()`.

@@ -25,6 +25,8 @@ public struct WorkflowContext: Sendable {
     package let execution: RunExecution
     /// Comes between the steps and their bodies, where a simulation lets steps fail.
     package var interception: StepInterception?
+    /// The user's interceptors, outermost first.
+    var interceptors: [any WorkflowInterceptor] = []
 
     package init(execution: RunExecution) { self.execution = execution }
 

@@ -14,7 +14,8 @@ from .scenarios import Scenario
 _VARYING = ("$now", "$random", "$uuid", "$child/", "$cancelled", "$inner/accepted", "token")
 #: Markers that depend on the loss of an owner, on the length of a wait, or on the language.
 _MARKERS = tuple(
-    f"$inner/{kind}" for kind in ("in-doubt ", "awaited ", "joining sagas", "inexact ", "idle ", "batch ", "thrown ")
+    f"$inner/{kind}"
+    for kind in ("in-doubt ", "awaited ", "joining sagas", "inexact ", "idle ", "batch ", "thrown ", "validated ")
 )
 
 
@@ -55,7 +56,7 @@ def _event(event: dict[str, Any]) -> str:
 def read(run: Run, scenario: Scenario) -> list[str]:
     """Returns the histories of a run and its children, as one line for each event."""
     lines = []
-    for suffix in ("", *scenario.children):
+    for suffix in ("", *scenario.children) if scenario.compares_history else ():
         history = run.stage.expect("GET", run.path(f"{suffix}/history?values=1&limit=1000"))
         if history["next"] is not None:
             raise Failure("the history has more than one page")

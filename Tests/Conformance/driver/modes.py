@@ -35,7 +35,7 @@ class Play:
         try:
             if self.played == 0:
                 start = {"type": self.scenario.workflow, "id": self.run.id, "input": self.scenario.input}
-                self.run.stage.expect("POST", "/v1/workflows", start)
+                self.run.stage.expect("POST", "/v1/workflows", start | {"headers": self.scenario.headers or {}})
             for move in moves[self.played : until]:
                 move.play(self.run)
                 self.played += 1

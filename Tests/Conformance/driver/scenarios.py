@@ -40,6 +40,10 @@ class Scenario:
     needs_restart: bool = False
     #: It would take another path under the old code, which begins the runs of a handover.
     needs_new_code: bool = False
+    #: The headers of the start.
+    headers: dict[str, str] | None = None
+    #: False if the records depend on timing.
+    compares_history: bool = True
 
 
 def returns(output: object) -> dict[str, object]:
@@ -144,6 +148,7 @@ STEPS = [
                 Until(events("started"), "/stream?wait=0s"),
                 Until(events("a", "b"), "/stream?stream=tokens&wait=0s"),
                 Until({"checkpoints": [{"value": "one"}, {"value": "two"}]}, "/checkpoints/stage"),
+                Until({"value": "two"}, "/checkpoints/stage/latest?wait=5s"),
             ),
         ],
         returns(["none", "one", "two", "inner,stage"]),
@@ -316,4 +321,69 @@ MESSAGES = [
     ),
 ]
 
-SCENARIOS = STEPS + BRANCHES + MESSAGES
+CLOSED = Recorded("step", "$condition/closed")
+
+
+def booking(user: str, amount: int, answer: object) -> list[Move]:
+    """Sends the update `deposit`, and gets its answer after the handler's step."""
+    sending = Post("/updates/deposit?wait=0s", {"id": user, "input": amount, "headers": {"user": user}}, 202)
+    return [sending, Together(Step(f"book-{user}"), Until(answer, f"/updates/deposit?updateId={user}&wait=5s"))]
+
+
+HANDLERS = [
+    Scenario(
+        "handlers",
+        "cart",
+        [
+            Together(Signal("number", 1), Signal("number", 2, 2), Step("add-2")),
+            Step("add-1"),
+            *booking("ann", 10, {"output": 13}),
+            *booking("bob", 100, {"failure": {"cause": {"value": {"reason": "too much"}}}}),
+            Together(Signal("word", "end", 3), CLOSED),
+        ],
+        returns(13),
+        0,
+    ),
+    Scenario(
+        "handlers_continue",
+        "cart",
+        [
+            Together(Signal("number", 1), Signal("word", "continue", 2), CLOSED, Signal("number", 2, 3)),
+            Together(Effect("add-1"), Until({"execution": 2})),
+            Together(Step("add-2"), Signal("word", "end", 4)),
+        ],
+        returns(3),
+        0,
+    ),
+    Scenario(
+        "validator",
+        "cart",
+        [
+            Recorded("step", "$inner/validated step/deposit"),
+            update("zero", 0, {"failure": {"type": "WorkflowError.invalidUpdate", "cause": {"type": "Declined"}}}),
+            Signal("word", "end"),
+        ],
+        returns(5),
+        5,
+        compares_history=False,
+    ),
+    Scenario("handler_fails", "cart", [Signal("number", -1), FAILED], fails("Declined"), 0),
+    Scenario("handlers_cancelled", "cart", [Together(Signal("number", 1), Step("add-1")), CANCEL], CANCELLED, 0),
+    Scenario(
+        "headers_and_facts",
+        "facts",
+        [Step("look"), Step("look", "-child")],
+        returns(["top acme ann started direct anonymous short", "child acme cy started direct anonymous short"]),
+        children=("-child",),
+        headers={"tenant": "acme", "user": "ann"},
+    ),
+    Scenario(
+        "cancel_children",
+        "cancel_children",
+        [Step("started"), Step("clean", "-first"), Step("clean", "-second"), Step("end")],
+        returns(["cancelled", "timedOut"]),
+    ),
+    Scenario("retry_after", "throttled", steps("call-1", "call-2"), returns(2)),
+]
+
+SCENARIOS = STEPS + BRANCHES + MESSAGES + HANDLERS

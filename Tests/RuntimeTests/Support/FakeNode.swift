@@ -134,7 +134,8 @@ final class FakeNode: NodeOperations, ScheduleOperations, ObjectOperations {
     }
 
     func signalWorkflow(
-        _ id: String, namespace: String, name: String, value: JSONText, from sender: (name: String, number: UInt64)?
+        _ id: String, namespace: String, name: String, value: JSONText, from sender: (name: String, number: UInt64)?,
+        headers: RunHeaders?
     ) async throws {
         if name == "full" { throw WorkflowError(.mailboxFull, "too many wait") }
         calls.withLock {
@@ -143,7 +144,8 @@ final class FakeNode: NodeOperations, ScheduleOperations, ObjectOperations {
     }
 
     func updateWorkflow(
-        _ id: String, namespace: String, name: String, input: JSONText, updateID: String?, wait: Duration
+        _ id: String, namespace: String, name: String, input: JSONText, updateID: String?, headers: RunHeaders?,
+        wait: Duration
     ) async throws -> (id: String, outcome: UpdateOutcome?) {
         calls.withLock { $0.messages.append("update \(id) \(name) \(input.json.cell) \(updateID ?? "-") \(wait)") }
         switch name {
@@ -151,6 +153,18 @@ final class FakeNode: NodeOperations, ScheduleOperations, ObjectOperations {
         case "no": return ("u", .rejected(WorkflowFailure(type: "T", message: "not that")))
         default: return ("u", .replied(Array("[5]".utf8)))
         }
+    }
+
+    func awaitUpdate(_ updateID: String, name: String, of id: String, namespace: String, wait: Duration) async throws
+        -> UpdateOutcome?
+    {
+        name == "slow" ? nil : .replied(Array("[5]".utf8))
+    }
+
+    func awaitCheckpoint(_ key: String, of id: String, namespace: String, wait: Duration) async throws -> CheckpointPage
+        .Checkpoint?
+    {
+        key == "slow" ? nil : .init(number: 2, value: Array("5".utf8), recordedAt: 1_000_000)
     }
 
     func queryWorkflow(_ id: String, namespace: String, name: String, input: JSONText) async throws -> [UInt8] {

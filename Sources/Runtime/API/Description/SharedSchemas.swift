@@ -47,7 +47,7 @@ extension Schema {
         "attempt?": .whole, "durationNanoseconds?": .whole, "deadline?": .moment, "firedAt?": .moment,
         "timeNanoseconds?": .whole, "firedAtNanoseconds?": .whole,
         "sender?": .text, "principal?": .text, "message?": .whole, "bytes?": .whole, "value?": .any,
-        "failure?": failure, "fingerprint?": .text,
+        "failure?": failure, "fingerprint?": .text, "headers?": .map(.text),
     ]
 
     static let cluster = Schema.named(
@@ -120,7 +120,7 @@ extension Schema {
         "History",
         [
             "workflow": run.with([
-                "inputBytes": .whole, "outputBytes?": .whole, "semantics?": .whole,
+                "inputBytes": .whole, "outputBytes?": .whole, "semantics?": .whole, "headers?": .map(.text),
                 "startedCalls?": .list([
                     "kind": .text, "name": .text, "occurrence": .whole, "time": .moment, "timeNanoseconds": .whole,
                     "fingerprint?": .text,

@@ -7,7 +7,7 @@ import FlotillaWorkflows
 enum MessageRoutes {
     private static let update: Schema = [
         "id": .text, "workflow": .text, "status": .choice(["accepted", "completed", "rejected"]), "output?": .any,
-        "failure?": ["type": .text, "message": .text],
+        "failure?": ["type": .text, "message": .text, "cause?": ["type": .text, "value": .any]],
     ]
 
     static let all: [Route] = [
@@ -15,7 +15,10 @@ enum MessageRoutes {
             "POST /v1/workflows/{id}/signals/{name}", .writer, "signalRun",
             "Sends a durable signal. With a sender and a sequence number, duplicates are dropped.", shard: .run,
             resend: .withSender,
-            body: ["value": .any, "sender?": .text, "number?": .count(Int.max), "namespace?": .text]
+            body: [
+                "value": .any, "sender?": .text, "number?": .count(Int.max), "headers?": .map(.text),
+                "namespace?": .text,
+            ]
         ) { call in
             let (sender, number) = (try call.body.string("sender"), try call.body.number("number"))
             guard (sender == nil) == (number == nil) else {
@@ -23,29 +26,32 @@ enum MessageRoutes {
             }
             try await call.node.signalWorkflow(
                 call[0], namespace: call.namespace, name: call[1], value: call.body.document("value"),
-                from: sender.map { ($0, number ?? 0) })
+                from: sender.map { ($0, number ?? 0) }, headers: RunHeaders(call.body.texts("headers")))
             return .done
         },
         Route(
             "POST /v1/workflows/{id}/updates/{name}", .writer, "updateRun",
             "Sends an update. Returns 202 until the workflow has replied.", shard: .run, resend: .withID,
             query: ["wait?": .duration],
-            body: ["input": .any, "id?": .text, "namespace?": .text], answers: [200: .json(update), 202: .json(update)]
+            body: ["input": .any, "id?": .text, "headers?": .map(.text), "namespace?": .text],
+            answers: [200: .json(update), 202: .json(update)]
         ) { call in
             let (updateID, outcome) = try await call.node.updateWorkflow(
                 call[0], namespace: call.namespace, name: call[1], input: call.body.document("input"),
-                updateID: call.body.string("id"), wait: call.wait(default: HTTPAPI.updateWaitDefault))
-            var object: [String: JSONText] = ["id": .string(updateID), "workflow": .string(call[0])]
-            switch outcome {
-            case nil: object["status"] = .string("accepted")
-            case .replied(let output)?:
-                object["status"] = .string("completed")
-                WorkflowJSON.addEnd(output: output, failure: nil, to: &object)
-            case .rejected(let failure)?:
-                object["status"] = .string("rejected")
-                WorkflowJSON.addEnd(output: nil, failure: failure, to: &object)
-            }
-            return .json(JSONText.object(object).bytes, status: outcome == nil ? 202 : 200)
+                updateID: call.body.string("id"), headers: RunHeaders(call.body.texts("headers")),
+                wait: call.wait(default: HTTPAPI.updateWaitDefault))
+            return response(outcome, to: updateID, of: call[0])
+        },
+        Route(
+            "GET /v1/workflows/{id}/updates/{name}", .reader, "awaitUpdate",
+            "Returns the answer to the update with an ID, or 202 until the workflow has replied.", shard: .run,
+            query: ["updateId": .text, "wait?": .duration, "namespace?": .text],
+            answers: [200: .json(update), 202: .json(update)]
+        ) { call in
+            guard let updateID = call.request.text("updateId") else { throw Problem.badRequest("updateId is missing") }
+            let outcome = try await call.node.awaitUpdate(
+                updateID, name: call[1], of: call[0], namespace: call.namespace, wait: call.wait(default: .zero))
+            return response(outcome, to: updateID, of: call[0])
         },
         Route(
             "POST /v1/workflows/{id}/queries/{name}", .writer, "queryRun", "Runs a read-only query.", shard: .run,
@@ -88,6 +94,20 @@ enum MessageRoutes {
                 ]), 204: .nothing,
             ], handler: stream),
     ]
+
+    private static func response(_ outcome: UpdateOutcome?, to updateID: String, of id: String) -> HTTPResponse {
+        var object: [String: JSONText] = ["id": .string(updateID), "workflow": .string(id)]
+        switch outcome {
+        case nil: object["status"] = .string("accepted")
+        case .replied(let output)?:
+            object["status"] = .string("completed")
+            WorkflowJSON.addEnd(output: output, failure: nil, to: &object)
+        case .rejected(let failure)?:
+            object["status"] = .string("rejected")
+            WorkflowJSON.addEnd(output: nil, failure: failure, to: &object)
+        }
+        return .json(JSONText.object(object).bytes, status: outcome == nil ? 202 : 200)
+    }
 
     /// A text, or an object with a type that the workflow can match on.
     private static func refusal(_ value: JSONValue?) throws(Problem) -> (reason: String, type: String?)? {

@@ -41,7 +41,7 @@ enum WorkflowRoutes {
             body: [
                 "type": .text, "version?": .count(Int(UInt32.max)), "id?": .newRunID, "input?": .any,
                 "attributes?": .map(.text), "namespace?": .text, "options?": StartOptionsJSON.schema,
-                "signal?": StartOptionsJSON.signalSchema,
+                "signal?": StartOptionsJSON.signalSchema, "headers?": .map(.text),
             ], answers: [200: .json(.run), 201: .json(.run)]
         ) { call in
             guard let type = try call.body.string("type"), !type.isEmpty else {
@@ -52,6 +52,7 @@ enum WorkflowRoutes {
                 attributes: try call.body.texts("attributes") ?? [:], trace: call.request.trace)
             start.options = try StartOptionsJSON.options(in: call.body)
             start.signal = try StartOptionsJSON.signal(in: call.body)
+            start.headers = try RunHeaders(call.body.texts("headers"))
             try start.checkIsForUsers()
             return .started(
                 try await call.node.startWorkflow(start, id: call.body.string("id"), namespace: call.namespace))
@@ -131,6 +132,21 @@ enum WorkflowRoutes {
                 call[1], of: call[0], namespace: call.namespace,
                 from: call.request.number("from", in: 0...UInt64.max) ?? 0, limit: call.limit)
             return .json(WorkflowJSON.value(try call.found(page)).bytes)
+        },
+        Route(
+            "GET /v1/workflows/{id}/checkpoints/{key}/latest", .reader, "awaitCheckpoint",
+            "Returns the last value under a key, or 202 while the open run has none.", shard: .run,
+            query: ["wait?": .duration, "namespace?": .text],
+            answers: [200: .json(["number": .whole, "recordedAt": .moment, "value": .any]), 202: .json([:])]
+        ) { call in
+            let latest = try await call.node.awaitCheckpoint(
+                call[1], of: call[0], namespace: call.namespace, wait: call.wait(default: .zero))
+            guard let latest else { return .json(JSONText.object([:]).bytes, status: 202) }
+            let members: [String: JSONText] = [
+                "number": WorkflowJSON.number(latest.number), "recordedAt": WorkflowJSON.time(latest.recordedAt),
+                "value": WorkflowJSON.document(latest.value),
+            ]
+            return .json(JSONText.object(members).bytes)
         },
         Route(
             "POST /v1/workflows/{id}/fork", .operator, "forkRun",

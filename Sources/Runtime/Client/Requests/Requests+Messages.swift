@@ -11,9 +11,16 @@ extension Requests {
         @Base64 var value: [UInt8]
         var sender: String?
         var number: UInt64?
+        var headers: RunHeaders?
 
         var subject: String? { id }
         var isRepeatable: Bool { sender != nil }
+
+        mutating func setHeaders(_ headers: RunHeaders?) { self.headers = headers }
+
+        func interceptedCall() throws -> InterceptedCall? {
+            InterceptedCall(.signal, name, workflowID: id, headers: try headers?.texts() ?? [:])
+        }
 
         mutating func identify(by key: String) {
             if sender == nil { (sender, number) = (RunMessages.Sender.singlePrefix + key, 1) }
@@ -24,10 +31,12 @@ extension Requests {
                 throw WorkflowError(.invalidInput, "sender and number must be given together; number starts at 1")
             }
             try canonicalize(&value)
+            headers = try RunHeaders(headers?.texts())
         }
 
         func perform(on node: some ServingNode) async throws -> Nothing {
-            try await node.router.signal(id, name: name, value: value, from: sender.map { ($0, number ?? 0) })
+            try await node.router.signal(
+                id, name: name, value: value, from: sender.map { ($0, number ?? 0) }, headers: headers)
             return Nothing()
         }
     }
@@ -39,29 +48,49 @@ extension Requests {
         @Base64 var input: [UInt8]
         var updateID: String
         var timeout: Duration?
+        var headers: RunHeaders?
 
-        struct Reply: Codable, Sendable {
-            @Base64 var output: [UInt8]?
-            var failure: WorkflowFailure?
-
-            var outcome: UpdateOutcome? { failure.map(UpdateOutcome.rejected) ?? output.map(UpdateOutcome.replied) }
-        }
+        typealias Reply = SendUpdate.Reply
 
         var subject: String? { id }
         var isRepeatable: Bool { true }
         static func isPending(_ reply: Reply) -> Bool { reply.outcome == nil }
 
+        mutating func setHeaders(_ headers: RunHeaders?) { self.headers = headers }
+
+        func interceptedCall() throws -> InterceptedCall? {
+            InterceptedCall(.update, name, workflowID: id, headers: try headers?.texts() ?? [:])
+        }
+
         mutating func validate() throws {
             limitWait()
+            headers = try RunHeaders(headers?.texts())
             try canonicalize(&input)
         }
 
         func perform(on node: some ServingNode) async throws -> Reply {
-            switch try await node.router.update(id, name: name, input: input, updateID: updateID, timeout: timeout) {
-            case nil: Reply(output: nil)
-            case .replied(let output)?: Reply(output: output)
-            case .rejected(let failure)?: Reply(output: nil, failure: failure)
-            }
+            Reply(
+                try await node.router.update(
+                    id, name: name, input: input, updateID: updateID, timeout: timeout, headers: headers,
+                    validates: true))
+        }
+    }
+
+    struct UpdateResult: WaitingRequest {
+        typealias Reply = SendUpdate.Reply
+        static let routes = ["awaitUpdate"]
+        var id: String
+        var name: String
+        var updateID: String
+        var timeout: Duration?
+
+        var subject: String? { id }
+        var isRepeatable: Bool { true }
+        static func isPending(_ reply: Reply) -> Bool { reply.outcome == nil }
+        mutating func validate() { limitWait() }
+
+        func perform(on node: some ServingNode) async throws -> Reply {
+            Reply(try await node.router.outcome(ofUpdate: updateID, name: name, of: id, timeout: timeout))
         }
     }
 
@@ -79,6 +108,7 @@ extension Requests {
         var isRepeatable: Bool { true }
 
         mutating func validate() throws { try canonicalize(&input) }
+        func interceptedCall() -> InterceptedCall? { InterceptedCall(.query, name, workflowID: id, headers: [:]) }
 
         func perform(on node: some ServingNode) async throws -> Reply {
             Reply(output: try await node.router.query(id, name: name, input: input))

@@ -1,7 +1,7 @@
 import FlotillaFeatures
 import FlotillaRouting
 import FlotillaRuns
-import FlotillaValues
+package import FlotillaValues
 package import FlotillaWorkflows
 
 extension Requests {
@@ -15,6 +15,11 @@ extension Requests {
         package var isRepeatable: Bool { start.options?.reuseID ?? .never == .never }
 
         package mutating func identify(by key: String) { start.signal?.sender = RunMessages.Sender.singlePrefix + key }
+        package mutating func setHeaders(_ headers: RunHeaders?) { start.headers = headers }
+
+        package func interceptedCall() throws -> InterceptedCall? {
+            InterceptedCall(.start, start.type, workflowID: id, headers: try start.headers?.texts() ?? [:])
+        }
 
         package mutating func validate() throws {
             // Without an ID, a start that is resent would create another run.
@@ -28,6 +33,7 @@ extension Requests {
                 start.signal = signal
             }
             try start.checkIsForUsers()
+            start.headers = try RunHeaders(start.headers?.texts())
             guard start.parent == nil else { throw WorkflowError(.invalidInput, "only a workflow can start a child") }
             // Decoding skips the checks of the initializer.
             start.trace = start.trace.flatMap { TraceContext(traceparent: $0.traceparent, tracestate: $0.tracestate) }
@@ -86,6 +92,23 @@ extension Requests {
 
         func perform(on node: some ServingNode) async throws -> CheckpointPage {
             try await node.router.perform(ReadCheckpoints(id: id, key: key, start: start, limit: limit), on: id)
+        }
+    }
+
+    struct LatestCheckpoint: WaitingRequest {
+        static let routes = ["awaitCheckpoint"]
+        var id: String
+        var key: String
+        var timeout: Duration?
+
+        var subject: String? { id }
+        var isRepeatable: Bool { true }
+        static func isPending(_ reply: CheckpointPage) -> Bool { reply.checkpoints.isEmpty }
+        mutating func validate() { limitWait() }
+
+        func perform(on node: some ServingNode) async throws -> CheckpointPage {
+            CheckpointPage(
+                checkpoints: try await node.router.checkpoint(key, of: id, timeout: timeout).map { [$0] } ?? [])
         }
     }
 

@@ -1,5 +1,6 @@
 package import FlotillaRouting
 package import FlotillaValues
+package import FlotillaWorkflows
 
 /// One operation of `WorkflowClient`. A node performs it directly, and a client sends it to a node as JSON.
 ///
@@ -23,6 +24,9 @@ package protocol WorkflowRequest: Codable, Sendable {
     mutating func identify(by key: String)
     /// Checks and normalizes a request that came over the network.
     mutating func validate() throws
+    /// Returns nil, the default, if interceptors do not see the request.
+    func interceptedCall() throws -> InterceptedCall?
+    mutating func setHeaders(_ headers: RunHeaders?)
     func perform(on node: some ServingNode) async throws -> Reply
 }
 
@@ -45,6 +49,7 @@ package enum Requests {
         Start.self, Failure.self, Describe.self, Checkpoints.self, History.self, Control.self, Fork.self, Prune.self,
         PruneFinished.self, List.self, Count.self, Versions.self, Move.self, Unregister.self,
         Signal.self, Update.self, Query.self, Complete.self, Heartbeat.self, Stream.self,
+        UpdateResult.self, LatestCheckpoint.self,
         CreateSchedule.self, DescribeSchedule.self, ListSchedules.self, ChangeSchedule.self, DeleteSchedule.self,
         CallObject.self, ReadObject.self,
         SetQueue.self, ReadQueue.self, ListQueues.self, DeleteQueue.self, Requeue.self,
@@ -70,6 +75,8 @@ extension WorkflowRequest {
     package var wait: Duration { .zero }
     package mutating func identify(by key: String) {}
     package mutating func validate() throws {}
+    package func interceptedCall() throws -> InterceptedCall? { nil }
+    package mutating func setHeaders(_ headers: RunHeaders?) {}
 
     /// Decodes and validates a request of a client.
     /// - Throws: `WorkflowError`, also if the request has a member that this version would ignore.

@@ -29,6 +29,9 @@ extension HostedExecution {
         case .receive, .receiveUpdate, .reply, .reject, .awakeable, .await, .signal, .condition:
             try await message(call, &reply)
         case .child: try await child(call, &reply)
+        case .cancelChild: try await cancelChild(call)
+        case .handle: try await handle(call)
+        case .awaitHandlers: try await context.waitForHandlers(stopping: try call.options("stop").flag("stop") == true)
         case .callObject: reply.payload = try await callObject(call).bytes
         case .task: reply.payload = try await task(call).bytes
         case .graph:
@@ -114,6 +117,7 @@ extension HostedExecution {
     func attempt(_ step: StepContext, of call: UInt32) async throws -> Frame {
         var facts = Array(#"{"attempt":\#(step.attempt),"fencingToken":\#(step.fencingToken)"#.utf8)
         if let trace = step.trace { facts += #","traceparent":"\#(trace.traceparent)""#.utf8 }
+        if let headers { facts += #","headers":"#.utf8 + headers.canonicalBytes }
         facts.append(UInt8(ascii: "}"))
         var flags: Frame.Flags = step.mayBeRepetition ? .mayBeDuplicate : []
         if step.isCancelled { flags.insert(.runCancelled) }
@@ -157,10 +161,12 @@ extension HostedExecution {
     // MARK: Children and maps
 
     private func child(_ call: Frame, _ reply: inout Frame) async throws {
-        let options = try call.options("version", "name", "id", "attributes", "whenParentEnds", "options")
+        let options = try call.options(
+            "version", "name", "id", "attributes", "whenParentEnds", "options", "headers", "cancelsWithCaller")
         try execution.checkName(call.name)
         let version = try options.required("version", options.version)
-        let policyName = try options.text("whenParentEnds") ?? "terminate"
+        let cancelsWithCaller = try options.flag("cancelsWithCaller") == true
+        let policyName = try options.text("whenParentEnds") ?? (cancelsWithCaller ? "cancel" : "terminate")
         guard let policy = ParentClosePolicy.allCases.first(where: { "\($0)" == policyName }) else {
             throw FrameOptions.invalid("whenParentEnds must be terminate, cancel or abandon, got \(policyName)")
         }
@@ -175,13 +181,29 @@ extension HostedExecution {
         if let id { try InternalID.checkNew(id) }
         // Only its name and version are used.
         let workflow = Workflow<JSONText, JSONText>(call.name, version: Int(version)) { input, _ in input }
-        let child = try await context.child(
-            workflow, name: try options.text("name"), id: id, input: try call.value, options: start ?? StartOptions(),
-            attributes: try options.decoded("attributes", "an object of strings") ?? [:], whenParentEnds: policy)
-        state.withLock { $0.handles.awaitables[call.call] = { _ in try await child.result() } }
+        let child = try await context.withHeaders(try options.headers()) {
+            try await context.child(
+                workflow, name: try options.text("name"), id: id, input: try call.value,
+                options: start ?? StartOptions(),
+                attributes: try options.decoded("attributes", "an object of strings") ?? [:], whenParentEnds: policy,
+                cancelsWithCaller: cancelsWithCaller)
+        }
+        state.withLock { state in
+            state.handles.awaitables[call.call] = { _ in try await child.result() }
+            state.handles.children[call.call] = child
+        }
         reply.payload =
             JSONValue.object(["id": .string(child.workflowID), "runId": .string(child.runID.description)])
             .canonicalBytes
+    }
+
+    private func cancelChild(_ call: Frame) async throws {
+        let options = try call.options("of", "wait")
+        let origin = UInt32(try options.required("of", options.count))
+        guard let child = state.withLock({ $0.handles.children[origin] }) else {
+            throw FrameOptions.invalid("call \(origin) has not made a child")
+        }
+        try await child.cancel(waits: try options.flag("wait") ?? true)
     }
 
     private static let branchesMax = 1_000_000

@@ -27,8 +27,7 @@ extension HostedExecution {
                 try holdingFunction { try mismatch(item) }
             case .found: try find(item)
             case .checked:
-                let problem = item.payload.isEmpty ? nil : String(decoding: item.payload, as: UTF8.self).cut(1_000)
-                state.withLock { $0.handles.checks.removeValue(forKey: item.call) }?.resume(returning: problem)
+                state.withLock { $0.handles.checks.removeValue(forKey: item.call) }?.resume(returning: item.payload)
             case .undo: try registerUndo(item)
             case .answers:
                 try execution.checkName(item.name)
@@ -216,7 +215,7 @@ extension HostedExecution {
         }
     }
 
-    private func cancel(scope number: UInt32) {
+    func cancel(scope number: UInt32) {
         let tasks = state.withLock { state -> [Task<Void, Never>] in
             guard let scope = state.tree.scopes[number], !scope.isCancelled else { return [] }
             state.tree.scopes[number]?.isCancelled = true

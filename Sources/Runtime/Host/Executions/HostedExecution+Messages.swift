@@ -45,10 +45,12 @@ extension HostedExecution {
             reply.payload =
                 try await checking(call, options) { try await wait(options.duration("timeout")) }?.bytes ?? []
         case .signal:
-            let options = try call.options("id")
+            let options = try call.options("id", "headers")
             let id = try options.required("id", options.text)
             guard !InternalID.isInternal(id) else { throw FrameOptions.invalid("\(id) is an internal workflow") }
-            try await context.signal(id, try signal(call.name), try call.value)
+            try await context.withHeaders(try options.headers()) {
+                try await context.signal(id, try signal(call.name), try call.value)
+            }
         default: reply.payload = try await condition(call)?.bytes ?? []
         }
     }
@@ -90,18 +92,24 @@ extension HostedExecution {
     /// Asks the host about a call before it gets its reply.
     /// - Returns: the host's objection, or nil.
     private func check(_ call: UInt32, _ payload: [UInt8]) async throws -> String? {
+        let problem = try await ask(Frame(kind: .check, call: call, payload: payload))
+        return problem.isEmpty ? nil : String(decoding: problem, as: UTF8.self).cut(1_000)
+    }
+
+    /// Sends a `check` frame, and returns the payload of `checked`.
+    func ask(_ check: Frame) async throws -> [UInt8] {
         try await withUnsafeThrowingContinuation { verdict in
             state.withLock { state in
                 guard !state.hasReturned else { return verdict.resume(throwing: CancellationError()) }
-                state.handles.checks[call] = verdict
-                state.post(Frame(kind: .check, call: call, payload: payload))
+                state.handles.checks[check.call] = verdict
+                state.post(check)
             }
         }
     }
 
     /// If the call names a type, the host decodes each message before the function gets it. The engine then rejects a new
     /// message of another type, and pauses the run for one that earlier code has accepted.
-    private func checking<Value>(
+    func checking<Value>(
         _ call: Frame, _ options: FrameOptions, _ receive: () async throws -> Value
     ) async throws -> Value {
         guard let type = try options.text("type") else { return try await receive() }

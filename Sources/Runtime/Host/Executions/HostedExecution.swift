@@ -29,6 +29,8 @@ final class HostedExecution: Sendable {
         /// The function has returned or the execution has stopped, so there are no more turns.
         var hasReturned = false
         var isOver = false
+        /// The error of a signal's handler, which has cancelled the function.
+        var handlerFailure: (any Error)?
 
         var isIdle: Bool { !isInTurn && startedItems == items.count && outbox.isEmpty && urgentReply == nil }
 
@@ -43,9 +45,10 @@ final class HostedExecution: Sendable {
         /// Steps that have run and failed, until their reply is made.
         var failedSteps: Set<UInt32> = []
         var awaitables: [UInt32: @Sendable (Duration?) async throws -> JSONText?] = [:]
+        var children: [UInt32: ChildWorkflow<JSONText>] = [:]
         var updates: [UInt32: UpdateRequest<JSONText, JSONText>] = [:]
         var found: [UInt32: JSONText] = [:]
-        var checks: [UInt32: UnsafeContinuation<String?, any Error>] = [:]
+        var checks: [UInt32: UnsafeContinuation<[UInt8], any Error>] = [:]
     }
 
     let number: UInt64
@@ -79,22 +82,43 @@ final class HostedExecution: Sendable {
     private func run(_ type: WorkflowType, _ input: [UInt8]) async throws -> [UInt8] {
         execution.attach(self)
         guard execution.onStop({ [self] in stop() }) != nil else { throw CancellationError() }
-        let facts = JSONValue.object([
+        let begin = Frame(kind: .begin, name: type.name, options: facts(of: type).canonicalBytes, payload: input)
+        do {
+            let exit = try await serve(scope: CallTree.root, of: CallTree.root, announcedBy: begin)
+            await finishCalls()
+            if let failure = state.withLock({ $0.handlerFailure }) { throw failure }
+            if !execution.isContinuing { return execution.recordedForm(of: try exit.value).bytes }
+        } catch {
+            await finishCalls()
+            let failure = state.withLock { $0.handlerFailure }.map {
+                execution.failure(ofHandler: $0, andFunction: error)
+            }
+            if !execution.isContinuing { throw failure ?? error }
+        }
+        try await execution.completeContinuation()
+    }
+
+    private func facts(of type: WorkflowType) -> JSONValue {
+        var facts: [String: JSONValue] = [
             "version": .integer(Int64(type.version)), "workflowId": .string(context.workflowID),
             "runId": .string(context.runID.description), "execution": .integer(Int64(context.executionNumber)),
             "hasFailed": .bool(execution.recorded.status == .failed), "isUpgraded": .bool(execution.isUpgraded),
             "patches": .object(execution.recordedPatches.mapValues(JSONValue.bool)),
-        ])
-        let begin = Frame(kind: .begin, name: type.name, options: facts.canonicalBytes, payload: input)
-        do {
-            let exit = try await serve(scope: CallTree.root, of: CallTree.root, announcedBy: begin)
-            await finishCalls()
-            if !execution.isContinuing { return execution.recordedForm(of: try exit.value).bytes }
-        } catch {
-            await finishCalls()
-            if !execution.isContinuing { throw error }
-        }
-        try await execution.completeContinuation()
+        ]
+        facts["startedAt"] = .integer(context.startedAt.nanoseconds)
+        facts["scheduledAt"] = context.scheduledAt.map { .integer($0.nanoseconds) }
+        facts["parentId"] = context.parentID.map(JSONValue.string)
+        facts["startedBy"] = context.startedBy.map(JSONValue.string)
+        facts["traceparent"] = execution.recorded.trace.map { .string($0.traceparent) }
+        facts["headers"] = headers
+        if execution.isDryRun { facts["isDryRun"] = true }
+        return .object(facts)
+    }
+
+    /// The headers of the current branch, or nil if it has none.
+    var headers: JSONValue? {
+        let headers = context.headers
+        return headers.isEmpty ? nil : .object(headers.mapValues(JSONValue.string))
     }
 
     /// The execution has stopped on this node. Any thread.
@@ -132,7 +156,8 @@ final class HostedExecution: Sendable {
     }
 
     /// Has the host answer a query, once the function has seen everything that is recorded.
-    func query(_ name: String, _ input: [UInt8]) async throws -> [UInt8] {
+    func query(_ name: String, _ input: [UInt8], flags: Frame.Flags = [], options: [UInt8] = []) async throws -> [UInt8]
+    {
         let settled = Promise<Void>()
         state.withLock { if $0.isOver { settled.fulfill(()) } else { $0.settling.append(settled) } }
         execution.executor.wake()
@@ -144,7 +169,9 @@ final class HostedExecution: Sendable {
             [link, number, loop = execution.environment.loop] group in
             defer { group.cancelAll() }
             group.addTask {
-                try await link.perform(Frame(kind: .query, execution: number, name: name, payload: input), for: .query)
+                try await link.perform(
+                    Frame(kind: .query, flags: flags, execution: number, name: name, options: options, payload: input),
+                    for: .query)
             }
             group.addTask {
                 try await loop.sleep(for: limit)
@@ -186,7 +213,8 @@ extension HostedExecution: ForeignFunction {
     }
 
     private func openTurn() {
-        let isReplaying = execution.isReplaying
+        var flags: Frame.Flags = execution.isReplaying ? .replaying : []
+        if context.shouldContinueAsNew { flags.insert(.longHistory) }
         // An exported history has the start of its run in microseconds.
         let time = withUnsafeBytes(of: (execution.deliveredTime / 1_000 * 1_000).littleEndian) { Array($0) }
         state.withLock { state in
@@ -201,7 +229,7 @@ extension HostedExecution: ForeignFunction {
                 link.pipe.send(frame)
             }
             state.outbox.removeAll(keepingCapacity: true)
-            link.pipe.send(Frame(kind: .turn, flags: isReplaying ? .replaying : [], execution: number, payload: time))
+            link.pipe.send(Frame(kind: .turn, flags: flags, execution: number, payload: time))
         }
     }
 

@@ -47,17 +47,23 @@ struct SimulationRequests: RequestTarget {
         }
         let http = try request.http
         try await sleep(for: Self.latency)
-        guard skipsTime, http.segments.count == 4, http.segments[1] == "workflows", http.segments[3] == "result",
-            http.text("wait") != nil
-        else { return try await node.respond(to: request) }
+        guard skipsTime, Self.waitsForRun(http) else { return try await node.respond(to: request) }
         return try await result(http)
     }
 
     // MARK: Skipping time
 
+    /// Whether a request waits for a result, a checkpoint or the answer to an earlier update.
+    private static func waitsForRun(_ request: HTTPRequest) -> Bool {
+        let path = request.segments
+        guard path.count >= 4, path[1] == "workflows", let wait = request.text("wait") else { return false }
+        if path.count == 4 { return path[3] == "result" }
+        return request.method == "GET" && DurationText.parse(wait, limit: DurationText.ageLimit) != .zero
+    }
+
     private func result(_ request: HTTPRequest) async throws -> HTTPResponse {
         var (request, waited) = (request, Duration.zero)
-        request.query = [("wait", DurationText.text(Self.round))]
+        request.query = request.query.filter { $0.0 != "wait" } + [("wait", DurationText.text(Self.round))]
         while true {
             let response = await (try node).ownAPI.respond(to: request)
             guard response.status == 202 else { return response }

@@ -14,10 +14,10 @@ struct Frame: Sendable, Equatable {
         case setAttributes = 31
         case attributes, receive, receiveUpdate, reply, reject, awakeable, child, await, signal
         case callObject = 41
-        case task, graph, condition, continueAsNew, fixInput
+        case task, graph, condition, continueAsNew, fixInput, cancelChild, awaitHandlers
         // Calls that open scopes.
         case branch = 50
-        case timeout, shield, compensating, map
+        case timeout, shield, compensating, map, handle
         // From an attempt or an instance.
         case heartbeat = 60
         case store, load, serviceReady, endpoints, report, serviceLog, queued, started
@@ -61,6 +61,10 @@ struct Frame: Sendable, Equatable {
         static let unstarted = Flags(rawValue: 2048)
         /// On an attempt's `failed`: its code is still running, and the host answers again when that ends.
         static let abandoned = Flags(rawValue: 4096)
+        /// On `check` and `query`: the host runs the validator of an update.
+        static let validate = Flags(rawValue: 8192)
+        /// On `turn`: the history is long enough to continue as new.
+        static let longHistory = Flags(rawValue: 16384)
         /// On a `request` between processes that share a directory: its host wants values as they were written.
         static let verbatim = Flags(rawValue: 0x8000)
     }

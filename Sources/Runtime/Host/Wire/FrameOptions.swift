@@ -97,6 +97,8 @@ struct FrameOptions: Sendable {
         try read(name, expected) { try? JSONCoding.decode(Value.self, from: $0.canonicalBytes) }
     }
 
+    func headers() throws -> [String: String] { try decoded("headers", "an object of strings") ?? [:] }
+
     /// The policy in the option `retry`; members that it lacks keep the values of `base`.
     func retry(from base: RetryPolicy = RetryPolicy(attempts: nil)) throws -> RetryPolicy? {
         guard let value = self["retry"] else { return nil }

@@ -43,15 +43,19 @@ extension NodeGroupAccess: OutboxAccess {
         case .signal(let name, let value):
             let sender = "\(RunMessages.Sender.singlePrefix)run/\(delivery.runID)/\(delivery.number)"
             _ = try await router.perform(
-                SendSignal(id: id, signal: name, value: value, sender: sender, number: 1), on: id)
+                SendSignal(
+                    id: id, signal: name, value: value, sender: sender, number: 1, headers: delivery.message.headers),
+                on: id)
         case .startChild(let type, let input, let attributes):
             guard let parent = delivery.childsParent else { return DeliveryOutcome() }
             var start = WorkflowStart(
                 type.name, version: type.version, input: input, attributes: attributes.texts, parent: parent,
                 trace: delivery.trace)
-            start.options = delivery.message.options
+            (start.options, start.headers) = (delivery.message.options, delivery.message.headers)
             let started = try await router.start(start, id: id)
             return DeliveryOutcome(runID: started.runID)
+        case .closeChild where delivery.message.cancelsChild:
+            _ = try await router.perform(CancelChild(id: id, parent: delivery.runID), on: id)
         case .closeChild(let policy):
             let isUpgraded = core.featureLevel.agreed >= FeatureLevel.release4
             let request = CloseChild(

@@ -27,6 +27,7 @@ package struct OutboxMessage: Hashable, Sendable {
     @Sparse package var options: StartOptions?
     /// From `FeatureLevel.release4` on. See `Run.Step`.
     package var fingerprint: UInt64 = 0
+    package var headers: RunHeaders?
 
     package struct FormerStep: Hashable, Sendable {
         package var step: StepKey
@@ -35,8 +36,8 @@ package struct OutboxMessage: Hashable, Sendable {
 
     package var byteCount: Int {
         switch content {
-        case .signal(_, let value): value.count
-        case .startChild(_, let input, _): input.count
+        case .signal(_, let value): value.count + (headers?.payload.count ?? 0)
+        case .startChild(_, let input, _): input.count + (headers?.payload.count ?? 0)
         case .closeChild, .reportEnd, .retryChild: 0
         }
     }
@@ -74,6 +75,7 @@ extension OutboxMessage {
         }
         if let options { writer.message(18) { options.write(to: &$0) } }
         writer.fixed64(19, fingerprint)
+        if let headers { writer.bytes(20, headers.payload) }
         if let former {
             writer.string(14, former.step.name.text)
             writer.varint(15, former.step.occurrence)
@@ -99,6 +101,7 @@ package struct OutboxMessageFields {
     private var isRetry = false
     private var options: StartOptions?
     private var fingerprint: UInt64 = 0
+    private var headers: RunHeaders?
 
     package mutating func read(_ field: Int, from reader: inout ProtobufReader) throws(WireError) {
         switch field {
@@ -123,6 +126,7 @@ package struct OutboxMessageFields {
             var inner = try reader.message()
             options = try StartOptions(from: &inner)
         case 19: fingerprint = try reader.fixed64()
+        case 20: headers = RunHeaders(payload: try reader.bytes())
         default: throw reader.unknownField(in: "what is on its way to another run")
         }
     }
@@ -141,7 +145,7 @@ package struct OutboxMessageFields {
         var message = OutboxMessage(
             workflowID: workflowID, content: content, step: stepName.map { StepKey($0, occurrence) },
             createdAt: createdAt)
-        (message.options, message.fingerprint) = (options, fingerprint)
+        (message.options, message.fingerprint, message.headers) = (options, fingerprint, headers)
         message.former = formerName.map {
             OutboxMessage.FormerStep(step: StepKey($0, formerOccurrence), execution: formerExecution)
         }
@@ -151,6 +155,11 @@ package struct OutboxMessageFields {
 
 extension OutboxMessage {
     package var followsParentsEnd: Bool { if case .closeChild = content { step == nil } else { false } }
+
+    /// Whether the workflow function itself cancels the child.
+    package var cancelsChild: Bool {
+        content == .closeChild(.cancel) && (former?.step ?? step).map(ChildKey.isCancel) == true
+    }
 
     /// The warning for an operator while the retry of a child is undelivered.
     package var retryWarning: String? {

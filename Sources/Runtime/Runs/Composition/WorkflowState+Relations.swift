@@ -54,6 +54,8 @@ package enum ChildKey {
     }
     package static func isStart(_ step: StepKey) -> Bool { step.name.text.hasPrefix(prefix) }
     package static func isEnd(_ step: StepKey) -> Bool { step.name.text.utf8.starts(with: endPrefix.utf8) }
+    package static func cancel(_ id: String) -> String { "$cancel/" + id }
+    package static func isCancel(_ step: StepKey) -> Bool { step.name.text.utf8.starts(with: "$cancel/".utf8) }
     /// The second start of a child whose default ID another run has.
     package static func restart(of child: StepKey) -> StepKey { StepKey(child.name.text + "/$again", child.occurrence) }
     package static func end(of child: StepKey) -> StepKey {

@@ -13,7 +13,7 @@ extension Run {
             case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?, .idle?, .received?, .batch?, .shielded?,
                 .queued?,
                 .spared?, .recomputed?, .unwritten?, .cutOff?, .sentEarlier?, .uncollected?, .unhandled?, .ascending?,
-                .descending?, .uncancelled?, .preempted?, .shadowed?, .misordered?:
+                .descending?, .uncancelled?, .preempted?, .shadowed?, .misordered?, .validated?, .unfinished?:
                 return
             case .added?, .bypassed?, .edited?, .shifted?, .drawn?, .ignoredMember?, .overtaken?, .overlapping?,
                 .postponed?:

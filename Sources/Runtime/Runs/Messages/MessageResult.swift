@@ -16,10 +16,11 @@ package struct MessageResult: Hashable, Sendable {
         switch receipt {
         case nil: break
         case .timedOut?: writer.bool(3, true)
-        case .message(let number, let content, let sender)?:
+        case .message(let number, let content, let sender, let headers)?:
             writer.varintAlways(4, number)
             content.write(to: &writer)
             writer.string(7, sender)
+            if let headers { writer.bytes(8, headers.payload) }
         }
     }
 
@@ -32,6 +33,7 @@ package struct MessageResult: Hashable, Sendable {
         self.init()
         var (name, occurrence, sender) = (String?.none, UInt64(0), "")
         var number: UInt64?
+        var headers: RunHeaders?
         var content = MessageContent.value([])
         while let field = try reader.next() {
             switch field {
@@ -41,10 +43,11 @@ package struct MessageResult: Hashable, Sendable {
             case 4: number = try reader.varint()
             case 5, 6: content = try MessageContent(field, from: &reader)
             case 7: sender = try reader.string()
+            case 8: headers = RunHeaders(payload: try reader.bytes())
             default: try reader.skip()
             }
         }
         message = name.map { StepKey($0, occurrence) }
-        if let number { receipt = .message(number, content, sender: sender) }
+        if let number { receipt = .message(number, content, sender: sender, headers: headers) }
     }
 }

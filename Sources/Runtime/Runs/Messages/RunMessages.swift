@@ -38,11 +38,15 @@ package struct RunMessages: Sendable {
         package var reply: Reply?
         /// Who sent it; empty where nobody is known.
         package var principal = ""
+        package var headers: RunHeaders?
+
+        var byteCount: Int { content.byteCount + (headers?.payload.count ?? 0) }
 
         package init(
             content: MessageContent, sender: String, sentAt: Int64, takenAt: Int64? = nil, reply: Reply? = nil,
-            principal: String = ""
+            principal: String = "", headers: RunHeaders? = nil
         ) {
+            self.headers = headers
             self.content = content
             self.sender = sender
             self.sentAt = sentAt
@@ -161,7 +165,7 @@ package struct RunMessages: Sendable {
         case .message(let number)?:
             let key = StepKey(ask.name.text, number)
             guard let message = messages[key] else { preconditionFailure("message \(key) is gone") }
-            return .message(number, message.content, sender: message.sender)
+            return .message(number, message.content, sender: message.sender, headers: message.headers)
         }
     }
 
@@ -186,7 +190,7 @@ package struct RunMessages: Sendable {
     package mutating func restore(_ message: Message, for key: StepKey) {
         messages.insert(message, for: key)
         guard message.takenAt == nil else { return }
-        addWaiting(1, bytes: message.content.byteCount, in: key.name)
+        addWaiting(1, bytes: message.byteCount, in: key.name)
     }
 
     private mutating func addWaiting(_ count: Int, bytes: Int, in box: ByteText) {
@@ -204,7 +208,7 @@ package struct RunMessages: Sendable {
         let bytes = messages.update(key) { message -> Int? in
             guard message.takenAt == nil else { return nil }
             message.takenAt = askedAt ?? time
-            return message.content.byteCount
+            return message.byteCount
         }
         guard let bytes else { preconditionFailure("there is no message \(key)") }
         if let bytes {
@@ -232,11 +236,17 @@ package struct RunMessages: Sendable {
 
 /// The outcome of an ask for a message.
 package enum MessageReceipt: Hashable, Sendable {
-    case message(UInt64, MessageContent, sender: String)
+    case message(UInt64, MessageContent, sender: String, headers: RunHeaders? = nil)
     case timedOut
 }
 
 extension Run {
+    package var hasHeaders: Bool {
+        var found = headers != nil
+        messages?.messages.visit { found = found || $1.headers != nil }
+        return found || relations?.outbox.elements.contains { $0.value.headers != nil } == true
+    }
+
     /// Changes what the run was told, in its place. Most runs are told nothing, and have none of it.
     package mutating func withMessages<Result>(_ body: (inout RunMessages) -> Result) -> Result {
         // Out and in again: a copy held meanwhile would make the change copy its pieces.
@@ -248,9 +258,11 @@ extension Run {
 }
 
 extension RunMessages.Message {
-    /// Why an update was rejected as undecodable. The function's own rejections have another code.
-    package var decodingFailure: WorkflowFailure? {
+    /// Why an update was rejected as undecodable or by a validator. The function's own rejections have other types.
+    package var earlyRejection: WorkflowFailure? {
         let type = WorkflowFailure(WorkflowError(.undecodableInput, "")).type
-        return reply?.content.failure.flatMap { $0.type == type ? $0 : nil }
+        return reply?.content.failure.flatMap {
+            $0.type == type || $0.type == WorkflowFailure.invalidUpdateType ? $0 : nil
+        }
     }
 }

@@ -17,6 +17,7 @@ extension RunMessages {
                     writer.message(8) { reply.write(to: &$0) }
                 }
                 writer.string(9, message.principal)
+                if let headers = message.headers { writer.bytes(10, headers.payload) }
             }
         }
         for (name, sender) in senders.sorted() {
@@ -96,6 +97,7 @@ extension RunMessages {
                 var inner = try reader.message()
                 message.reply = try Reply(from: &inner)
             case 9: message.principal = try reader.string()
+            case 10: message.headers = RunHeaders(payload: try reader.bytes())
             default: throw reader.unknownField(in: "a message")
             }
         }

@@ -13,6 +13,7 @@ package struct Successor: Hashable, Sendable {
     var senders: [ByteText: ByteText] = [:]
     /// The current execution is a successor. It gets another one only if it receives a signal, so the chain ends.
     var hasStarted = false
+    var headers: RunHeaders?
 }
 
 extension Successor {
@@ -25,10 +26,12 @@ extension Successor {
             writer.stringAlways(5, sender.text)
         }
         writer.bool(6, hasStarted)
+        if let headers { writer.bytes(7, headers.payload) }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
         var type: WorkflowType?
+        var headers: RunHeaders?
         var (input, followsSuccess, hasStarted) = ([UInt8](), false, false)
         var (box, senders) = ("", [ByteText: ByteText]())
         while let field = try reader.next() {
@@ -41,11 +44,14 @@ extension Successor {
             case 4: box = try reader.string()
             case 5: senders[ByteText(box)] = ByteText(try reader.string())
             case 6: hasStarted = try reader.bool()
+            case 7: headers = RunHeaders(payload: try reader.bytes())
             default: throw reader.unknownField(in: "the successor of a run")
             }
         }
         guard let type else { throw WireError(.invalidValue, "a successor without its type") }
-        self.init(type: type, input: input, followsSuccess: followsSuccess, senders: senders, hasStarted: hasStarted)
+        self.init(
+            type: type, input: input, followsSuccess: followsSuccess, senders: senders, hasStarted: hasStarted,
+            headers: headers)
     }
 }
 
@@ -55,6 +61,7 @@ extension Run {
         guard let policy = start.options?.reuseID, policy != .never, relations?.parent == nil else { return }
         var next = Successor(type: start.type, input: start.input, followsSuccess: policy == .always)
         if successor(after: .success([])) != nil { next.followsSuccess = true }
+        next.headers = start.headers
         next.senders = successor?.senders ?? [:]
         next.senders[box.text] = box.sender(sender)
         successor = next
@@ -102,6 +109,9 @@ extension WorkflowState {
         }
         let formerID = RunID(derivedFrom: runID, execution: execution)
         beginNextExecution(of: key, type: successor.type, input: successor.input, formerID: formerID, context)
+        if runs.read(key, { $0.headers != successor.headers }) == true {
+            update(key) { $0.headers = successor.headers }
+        }
     }
 }
 

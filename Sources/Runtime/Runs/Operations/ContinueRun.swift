@@ -20,6 +20,8 @@ extension CompositionOperation {
         package var kept: [StepKey] = []
         /// From `FeatureLevel.release4` on: only checks the type, and records `StepKey.continuing` with this occurrence.
         package var announcement: UInt64?
+        /// The run's headers under the current payload key, so that an old key can be retired. Nil keeps them.
+        package var headers: RunHeaders?
 
         package init(run: RunAddress, type: WorkflowType, input: [UInt8], formerID: RunID, kept: [StepKey] = []) {
             self.run = run
@@ -47,6 +49,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
             }
         }
         if let announcement { writer.varintAlways(7, announcement) }
+        if let headers { writer.bytes(8, headers.payload) }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -56,6 +59,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
         var input: [UInt8] = []
         var kept: [StepKey] = []
         var announcement: UInt64?
+        var headers: RunHeaders?
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
@@ -69,6 +73,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
                 var inner = try reader.message()
                 kept.append(try Self.readChild(from: &inner))
             case 7: announcement = try reader.varint()
+            case 8: headers = RunHeaders(payload: try reader.bytes())
             default: throw reader.unknownField(in: "continueRun")
             }
         }
@@ -78,7 +83,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
         self.init(
             run: RunAddress(workflowID: workflowID, runID: runID), type: type, input: input, formerID: formerID,
             kept: kept)
-        self.announcement = announcement
+        (self.announcement, self.headers) = (announcement, headers)
     }
 
     private static func readChild(from reader: inout ProtobufReader) throws(WireError) -> StepKey {
@@ -106,6 +111,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
         }
         _ = try state.withOwnedRun(run, context, whilePaused: false) { run in
             run.carrySuccessorOver()
+            if let headers { run.headers = headers }
             return OperationResult()
         }
         state.beginNextExecution(of: key, type: type, input: input, formerID: formerID, keeping: kept, context)
@@ -130,7 +136,7 @@ extension WorkflowState {
         next.execution = former.execution + 1
         next.origin = former.origin ?? former.identity
         next.checkpointID = formerID
-        next.attributes = former.attributes
+        (next.attributes, next.headers) = (former.attributes, former.headers)
         (next.trace, next.fork, next.deeds) = (former.trace, former.fork, former.deeds)
         next.isListed = former.isListed
         (next.gate, next.successor) = (former.gate, former.successor)
@@ -219,7 +225,7 @@ extension Run {
         renamed.checkpoints = checkpoints
         renamed.messages = messages
         renamed.attributes = attributes
-        renamed.trace = trace
+        (renamed.trace, renamed.headers) = (trace, headers)
         renamed.deeds = deeds
         renamed.execution = execution
         renamed.origin = origin

@@ -232,6 +232,7 @@ extension Run {
             sequence: sequence, runID: start.runID, type: start.type, contentType: contentType, input: start.input,
             startedAt: time, status: .parked)
         (fork.execution, fork.attributes, fork.trace) = (execution, attributes, trace)
+        fork.headers = headers
         (fork.lastPlace, fork.semantics) = (lastPlace, semantics)
         fork.gate = gate?.forked
         steps.visit { key, step in
@@ -309,7 +310,7 @@ extension RunMessages {
             guard case .message(let number) = outcome else { continue }
             let place = StepKey(key.name.text, number)
             guard var message = messages[place] else { preconditionFailure("message \(place) is gone") }
-            let isRejected = keepsRejections && message.decodingFailure != nil
+            let isRejected = keepsRejections && message.earlyRejection != nil
             if let reply = message.reply, reply.recordedAt >= moment, !isRejected { message.reply = nil }
             // An awakeable's may have been asked for twice.
             if fork.messages[place] == nil { fork.restore(message, for: place) }

@@ -37,7 +37,8 @@ extension WorkflowOperation {
         case .relation(.send(let send)):
             switch send.message.content {
             case .signal, .startChild: return send.message.step != nil && send.message.former == nil
-            case .closeChild, .reportEnd, .retryChild: return false
+            case .closeChild: return send.message.cancelsChild && send.message.former == nil
+            case .reportEnd, .retryChild: return false
             }
         case .recordFailure, .recordProgress, .startTimer, .fireTimer, .finishRun, .composition, .relation(.takeEnd),
             .message(.limit), .message(.announce), .message(.take), .message(.reply), .message(.createAwakeable),

@@ -67,7 +67,8 @@ extension WorkflowOperation.SetCheckpoint: ReplicatedOperation {
         }
         guard !result.wasDone, let owner else { return result }
         state.changes.records.append((key, RecordKey(.checkpoint, checkpoint)))
-        if StreamKey.isStream(checkpoint.name) { state.changes.published.append(key) }
+        // A client may wait for the first value of a checkpoint.
+        if checkpoint.occurrence == 0 || StreamKey.isStream(checkpoint.name) { state.changes.published.append(key) }
         let series = CheckpointKey(run: owner, name: checkpoint.name)
         state.changes.checkpoints.append(
             .append(series, CheckpointRecord(sequence: checkpoint.occurrence, value: value, recordedAt: place)))

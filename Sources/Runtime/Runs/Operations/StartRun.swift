@@ -27,6 +27,8 @@ extension WorkflowOperation {
         @Sparse package var options: StartOptions?
         /// Goes to the new run, or to the ID's open run whatever its input.
         @Sparse package var signal: StartSignal?
+        /// They also go with `signal`.
+        package var headers: RunHeaders?
 
         /// How it is known that no other run has the id.
         package enum Placement: Hashable, Sendable {
@@ -89,6 +91,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
         writer.bool(83, isVersionOpen)
         if let options { writer.message(110) { options.write(to: &$0) } }
         if let signal { writer.message(111) { signal.write(to: &$0) } }
+        if let headers { writer.bytes(112, headers.payload) }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -103,7 +106,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
         var (runLimit, typeLimit) = (UInt64(0), UInt64(0))
         var trace: TraceContext?
         var isVersionOpen = false
-        var (options, signal): (StartOptions?, StartSignal?)
+        var (options, signal, headers): (StartOptions?, StartSignal?, RunHeaders?)
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
@@ -129,6 +132,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
             case 111:
                 var inner = try reader.message()
                 signal = try StartSignal(from: &inner)
+            case 112: headers = RunHeaders(payload: try reader.bytes())
             case 3:
                 var inner = try reader.message()
                 type = try WorkflowType(from: &inner)
@@ -145,7 +149,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
             placement: try Placement(placement, epoch: epoch), admitBelow: admitBelow, runLimit: runLimit,
             typeLimit: typeLimit, attributes: attributes, parent: parent, trace: trace)
         self.isVersionOpen = isVersionOpen
-        (self.options, self.signal) = (options, signal)
+        (self.options, self.signal, self.headers) = (options, signal, headers)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
@@ -205,7 +209,7 @@ extension WorkflowOperation.StartRun: ReplicatedOperation {
     private func sending(_ signal: StartSignal) -> MessageOperation.Sending {
         MessageOperation.Sending(
             workflowID: workflowID, box: Mailbox(.signal, signal.name), value: signal.value, sender: signal.sender,
-            number: 1)
+            number: 1, headers: headers)
     }
 }
 

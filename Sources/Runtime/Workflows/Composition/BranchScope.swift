@@ -19,6 +19,10 @@ package struct BranchScope: Sendable {
     var step: StepScope?
     /// An error of the function's own that this call cleans up after. A replay checks the call like an undo step.
     package var handledError: (any Error)?
+    /// The headers that steps, children and signals get from here.
+    package var headers: [String: String] = [:]
+    /// Set inside the handler of a signal or an update.
+    var isInHandler = false
 
     func name(_ name: String) -> String { prefix.isEmpty ? name : prefix + name }
 

@@ -12,6 +12,7 @@ public struct ChildWorkflow<Output: Codable & Sendable>: Sendable {
     package let key: StepKey
     package let policy: ParentClosePolicy
     package let execution: RunExecution
+    var cancelsWithCaller = false
 
     /// Waits for the child to finish, and returns its output. The outcome is recorded.
     /// - Throws: `WorkflowError` with `failed`, `cancelled` or `terminated` if the child ended with that status, or
@@ -19,7 +20,8 @@ public struct ChildWorkflow<Output: Codable & Sendable>: Sendable {
     ///   own error.
     public func result() async throws -> Output {
         try await execution.result(
-            of: RetryPlan.Child(key: key, workflowID: workflowID, policy: policy), as: Output.self)
+            of: RetryPlan.Child(key: key, workflowID: workflowID, policy: policy), as: Output.self,
+            cancelsWithCaller: cancelsWithCaller)
     }
 }
 

@@ -41,6 +41,7 @@ extension WorkflowContext {
 extension RunExecution {
     /// Records that the function will continue as new after its cleanup. It continues at once where that is not supported.
     package func announceContinuation(_ input: [UInt8], version: UInt32?) async throws {
+        try checkOutsideHandler("continue as new")
         guard followsRelease4 else { try await continueAsNew(input, version: version, keeping: []) }
         try checkOutsideStep("continueAsNew")
         // The first call decides.
@@ -162,9 +163,11 @@ extension RunExecution {
         let formerID = RunID(
             milliseconds: environment.loop.wallNow.nanoseconds / 1_000_000,
             random: (environment.random(), environment.random()))
-        return CompositionOperation.Continuation(
+        var continuation = CompositionOperation.Continuation(
             run: address, type: WorkflowType(recorded.type.name, version: version ?? recorded.type.version),
             input: try environment.codec.encode(environment.recordedForm(of: input)), formerID: formerID, kept: kept)
+        continuation.headers = try RunHeaders(texts(of: recorded.headers))?.encoded(by: environment.codec)
+        return continuation
     }
 
     private func propose(_ continuation: CompositionOperation.Continuation) async throws -> Never {

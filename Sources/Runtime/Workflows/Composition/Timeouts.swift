@@ -121,7 +121,7 @@ extension RunExecution {
 }
 
 /// Lets another task run a closure that neither escapes nor is sendable, while its caller waits for that task.
-private final class LentClosure<Result>: @unchecked Sendable {
+final class LentClosure<Result>: @unchecked Sendable {
     // Unchecked: only one task runs it, and the caller touches it again only after that task has ended.
     typealias Body = nonisolated(nonsending) () async throws -> Result
 

@@ -28,6 +28,10 @@ extension WorkflowEngine {
             [:])
     }
 
+    package func cancelChild(_ id: String, of parent: RunID) async throws {
+        try await proposing(.closeChild(workflowID: id, parent: parent, .cancel, isRequested: true))
+    }
+
     /// Cancels a run for a bulk operation, or only announces that.
     package func cancel(_ id: String, by order: BulkOrder, isAnnouncement: Bool = false) async throws {
         var control = WorkflowOperation.ControlRun(workflowID: id, action: .cancel, reason: order.reason)

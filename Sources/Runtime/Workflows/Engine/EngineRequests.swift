@@ -140,6 +140,7 @@ extension WorkflowEngine {
         start.attributes = try RunAttributes(checking: request.start.attributes)
         start.parent = request.start.parent
         start.trace = request.start.trace
+        start.headers = try request.start.headers?.encoded(by: environment.codec)
         try addOptions(of: request.start, to: &start)
         setLimits(of: &start)
         // A bulk operation is how an operator relieves an overloaded fleet.

@@ -32,7 +32,7 @@ package struct HistoryReader: Sendable {
         let isCut = found.count > limit
         if isCut { found.removeLast() }
         guard withValues else {
-            for number in found.indices { found[number].event.fingerprint = nil }
+            for number in found.indices { (found[number].event.fingerprint, found[number].event.headers) = (nil, nil) }
             return (found.map(\.event), isCut ? found.last?.position : nil)
         }
         var bytes = 0
@@ -40,7 +40,7 @@ package struct HistoryReader: Sendable {
             guard number == 0 || bytes + event.bytes <= Self.valueBytesMax else {
                 return (found[..<number].map(\.event), found[number - 1].position)
             }
-            bytes += event.bytes
+            bytes += event.bytes + (event.headers?.payload.count ?? 0)
             found[number].event.value = try value(at: position, store)
         }
         return (found.map(\.event), isCut ? found.last?.position : nil)

@@ -57,8 +57,8 @@ extension RunExecution {
     }
 
     package func readable(_ receipt: MessageReceipt) throws -> MessageReceipt {
-        guard case .message(let number, .value(let payload), let sender) = receipt else { return receipt }
-        return .message(number, .value(try readable(payload)), sender: sender)
+        guard case .message(let number, .value(let payload), let sender, let headers) = receipt else { return receipt }
+        return .message(number, .value(try readable(payload)), sender: sender, headers: headers)
     }
 
     package func readable(_ outcome: WorkflowOutcome) throws -> WorkflowOutcome {

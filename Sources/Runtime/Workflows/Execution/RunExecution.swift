@@ -141,7 +141,11 @@ package final class RunExecution: Sendable {
     /// Marks a call as running, until `finish`.
     /// - Throws: if a call of this name is running, because the order of the two would depend on timing.
     func begin(_ kind: String, _ name: String, counter: CallNames.Counter) throws {
+        var becomesLong = false
+        defer { if becomesLong { watchers.tell() } }
         let isFirst = state.withLock { state in
+            // A deploy may add checkpoints freely, which must not move the point at which a run continues as new.
+            becomesLong = counter != .checkpoints && state.names.noteCall()
             if state.names.begin(kind, name) { return true }
             // Other languages name a step after its function, and their calls start in the order of their making.
             guard counter == .receives || counter == .checkpoints else { return state.foreign != nil }

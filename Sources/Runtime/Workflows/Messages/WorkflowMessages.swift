@@ -76,7 +76,7 @@ extension WorkflowContext {
     private func next<Value>(_ signal: WorkflowSignal<Value>, within limit: WaitLimit?) async throws -> Value? {
         while true {
             switch try await execution.receive(Mailbox(.signal, signal.name), as: Value.self, within: limit) {
-            case .value(let value, _, _): return .some(value)
+            case .value(let value, _, _, _): return .some(value)
             case .timedOut, .failure: return nil
             case .rejected: continue
             }
@@ -94,7 +94,7 @@ extension WorkflowContext {
     ) async throws -> UpdateRequest<Input, Output> {
         while true {
             switch try await execution.receive(Mailbox(.update, update.name), as: Input.self) {
-            case .value(let input, let message, let id):
+            case .value(let input, let message, let id, _):
                 return UpdateRequest(input: input, id: id, message: message, execution: execution)
             case .rejected(let message, let problem) where execution.semantics == .v1:
                 let failure = WorkflowFailure(WorkflowError(.undecodableInput, problem))
@@ -216,7 +216,7 @@ public struct Awakeable<Value: Codable & Sendable>: Sendable {
         case .failure(let failure):
             throw WorkflowError(.rejected, "awakeable '\(key.name)' was rejected: \(failure)", failure: failure)
         case .rejected(_, let problem): throw WorkflowError(.undecodableResult, problem)
-        case .value(let value, _, _): return .some(value)
+        case .value(let value, _, _, _): return .some(value)
         }
     }
 }

@@ -21,6 +21,7 @@ package struct WorkflowStart: Codable, Sendable {
     /// From `FeatureLevel.release3` on, like `signal`. Older nodes would ignore both.
     package var options: StartOptions?
     package var signal: StartSignal?
+    package var headers: RunHeaders?
 
     package init(
         _ type: String, version: UInt32? = nil, input: [UInt8], attributes: [String: String] = [:],

@@ -78,7 +78,7 @@ struct MessageStateTests {
                         let again = try bench.apply([Self.take(asks)], epoch: epoch).result
                         #expect(again?.wasDone == true && again?.messages?.receipt == receipt)
                     }
-                    if case .message(_, .value(let value), _) = receipt {
+                    if case .message(_, .value(let value), _, _) = receipt {
                         received.append(String(decoding: value, as: UTF8.self))
                     }
                     asks += 1
@@ -91,7 +91,7 @@ struct MessageStateTests {
                 }
             }
             while let receipt = try bench.apply([Self.take(asks)], epoch: epoch).result?.messages?.receipt {
-                if case .message(_, .value(let value), _) = receipt {
+                if case .message(_, .value(let value), _, _) = receipt {
                     received.append(String(decoding: value, as: UTF8.self))
                 }
                 asks += 1

@@ -138,7 +138,8 @@ struct ContinuationTests {
         var received: [String] = []
         for ask in 0...3 as ClosedRange<UInt64> {
             guard
-                case .message(_, .value(let value), _)? = try bench.apply([Self.take(ask)], epoch: 2).result?.messages?
+                case .message(_, .value(let value), _, _)? = try bench.apply([Self.take(ask)], epoch: 2).result?
+                    .messages?
                     .receipt
             else { break }
             received.append(String(decoding: value, as: UTF8.self))

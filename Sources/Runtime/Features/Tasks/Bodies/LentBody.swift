@@ -262,8 +262,8 @@ final class LentBody: RemoteExecution {
         let deaths = isQuery ? run.traps?.queries : run.traps?.deaths.filter { $0.place == run.lastPlace }
         if deaths?.count ?? 0 >= RunTraps.suspiciousDeaths { offer.needs.resources = [Self.trial: 1] }
         if run.semantics == .v2 { offer.needs.labels = [Self.semanticsLabel.name: Self.semanticsLabel.value] }
-        // The same version of the workers added dropped values.
-        if run.hasFingerprints || run.checkpoints.members.contains(where: { $0.value.dropped > 0 }) {
+        // The same version of the workers added dropped values and headers.
+        if run.hasFingerprints || run.hasHeaders || run.checkpoints.members.contains(where: { $0.value.dropped > 0 }) {
             offer.needs.labels[Self.fingerprintsLabel.name] = Self.fingerprintsLabel.value
         }
         offer.needs.labels[TaskWorker.buildLabel] = pinnedBuild ?? (isReferral ? newestBuild : nil)

@@ -16,7 +16,7 @@ package enum MessageOperation: Hashable, Sendable {
     /// How much a client brings.
     package var payloadBytes: Int {
         switch self {
-        case .send(let sending): sending.value.count
+        case .send(let sending): sending.byteCount
         case .complete(let completion): completion.content.byteCount
         case .limit, .take, .reply, .createAwakeable, .announce, .heartbeat: 0
         }
@@ -75,6 +75,7 @@ struct MessageFields {
     private(set) var secret: [UInt8] = []
     private(set) var message: UInt64?
     private(set) var time: Int64?
+    private(set) var headers: RunHeaders?
     private(set) var limits = MessageOperation.AwakeableLimits()
 
     /// A mailbox and a number in it, or the name and occurrence of an awakeable.
@@ -102,6 +103,7 @@ struct MessageFields {
             case 13: limits.total = Int64(bitPattern: try reader.varint())
             case 14: limits.silence = Int64(bitPattern: try reader.varint())
             case 15: time = try reader.signed()
+            case 16: headers = RunHeaders(payload: try reader.bytes())
             default: throw reader.unknownField(in: "\(operation)")
             }
         }

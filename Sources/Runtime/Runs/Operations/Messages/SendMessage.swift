@@ -13,10 +13,13 @@ extension MessageOperation {
         package var sender: String
         /// Counts the sender's messages to the run, from 1.
         package var number: UInt64
+        package var headers: RunHeaders?
 
         package init(
-            workflowID: String, runID: RunID? = nil, box: Mailbox, value: [UInt8], sender: String, number: UInt64
+            workflowID: String, runID: RunID? = nil, box: Mailbox, value: [UInt8], sender: String, number: UInt64,
+            headers: RunHeaders? = nil
         ) {
+            self.headers = headers
             self.workflowID = workflowID
             self.runID = runID
             self.box = box
@@ -30,6 +33,7 @@ extension MessageOperation {
 extension MessageOperation.Sending: ReplicatedOperation {
     static var number: OperationNumber { .send }
     var subject: String? { workflowID }
+    var byteCount: Int { value.count + (headers?.payload.count ?? 0) }
 
     func write(to writer: inout ProtobufWriter) {
         writer.string(1, workflowID)
@@ -38,6 +42,7 @@ extension MessageOperation.Sending: ReplicatedOperation {
         writer.bytes(5, value)
         writer.string(7, sender)
         writer.varint(8, number)
+        if let headers { writer.bytes(16, headers.payload) }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -48,7 +53,7 @@ extension MessageOperation.Sending: ReplicatedOperation {
         }
         self.init(
             workflowID: fields.workflowID, runID: fields.runID, box: box, value: value, sender: fields.sender,
-            number: fields.count)
+            number: fields.count, headers: fields.headers)
     }
 
     /// It is apart from `apply`, because a copy of the run that outlived it would make the change copy the mailbox.
@@ -75,7 +80,7 @@ extension MessageOperation.Sending: ReplicatedOperation {
             bytes -= run.messages?.waitingAnswerBytes ?? 0
         }
         guard count < WorkflowLimits.waitingMessagesMax,
-            bytes + value.count <= WorkflowLimits.waitingMessageBytesMax
+            bytes + byteCount <= WorkflowLimits.waitingMessageBytesMax
         else {
             throw Refused(
                 .mailboxFull,
@@ -98,13 +103,14 @@ extension MessageOperation.Sending: ReplicatedOperation {
             return run.withMessages { messages in
                 let added = messages.add(
                     RunMessages.Message(
-                        content: .value(value), sender: sender, sentAt: place, principal: context.principal), to: box)
+                        content: .value(value), sender: sender, sentAt: place, principal: context.principal,
+                        headers: headers), to: box)
                 messages.senders.insert(
                     RunMessages.Sender(number: number, message: added, sentAt: place), for: box.sender(sender))
                 return added
             }
         }
-        state.noteMessage(bytes: value.count, to: key)
+        state.noteMessage(bytes: byteCount, to: key)
         var result = OperationResult()
         result.messages = MessageResult(message: added)
         if let added { state.changes.records.append((key, RecordKey(.message, added))) }

@@ -16,16 +16,20 @@ extension RelationOperation {
         var mayBeRetried: Bool
         /// The parent's `RunRelations.cancelsChildrenFrom`.
         var cancelsChildrenFrom: Int64
+        /// The parent is open, and its function has asked for this. From `FeatureLevel.release4` on.
+        var isRequested: Bool
     }
 
     package static func closeChild(
         workflowID: String, parent: RunID, _ policy: ParentClosePolicy, hasTimedOut: Bool = false,
-        sparesCleanup: Bool = false, mayBeRetried: Bool = false, cancelsChildrenFrom: Int64 = 0
+        sparesCleanup: Bool = false, mayBeRetried: Bool = false, cancelsChildrenFrom: Int64 = 0,
+        isRequested: Bool = false
     ) -> RelationOperation {
         .closeChild(
             CloseChild(
                 workflowID: workflowID, parent: parent, policy: policy, hasTimedOut: hasTimedOut,
-                sparesCleanup: sparesCleanup, mayBeRetried: mayBeRetried, cancelsChildrenFrom: cancelsChildrenFrom))
+                sparesCleanup: sparesCleanup, mayBeRetried: mayBeRetried, cancelsChildrenFrom: cancelsChildrenFrom,
+                isRequested: isRequested))
     }
 }
 
@@ -40,6 +44,7 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         writer.bool(12, sparesCleanup)
         writer.bool(13, mayBeRetried)
         writer.signed(14, cancelsChildrenFrom)
+        writer.bool(16, isRequested)
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -50,14 +55,14 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         self.init(
             workflowID: fields.address.workflowID, parent: fields.address.runID, policy: policy,
             hasTimedOut: fields.hasTimedOut, sparesCleanup: fields.sparesCleanup, mayBeRetried: fields.mayBeRetried,
-            cancelsChildrenFrom: fields.cancelsChildrenFrom)
+            cancelsChildrenFrom: fields.cancelsChildrenFrom, isRequested: fields.isRequested)
     }
 
     func apply(to state: inout WorkflowState, _ context: ApplyContext) throws(Refused) -> OperationResult {
         let key = RunKey(context.namespace, workflowID)
         guard let run = state.runs[key] else { throw state.absence(of: key) }
         // The parent has ended before it heard of this result.
-        if context.featureLevel >= FeatureLevel.release4, run.status == .completed, !mayBeRetried,
+        if context.featureLevel >= FeatureLevel.release4, run.status == .completed, !mayBeRetried, !isRequested,
             run.relations?.parent?.runID == parent
         {
             state.update(key) { $0.relations?.isClosedByParent = true }
@@ -67,6 +72,7 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         }
         // Its grace period ends it, and it may be compensating.
         if run.isTimedOut { return OperationResult(wasDone: true) }
+        if isRequested { return try state.control(workflowID, .cancel, reason: "its parent has cancelled it", context) }
         let reason = "its parent has ended"
         var policy = policy
         state.cancelChildren(of: key, from: cancelsChildrenFrom)

@@ -57,6 +57,7 @@ struct RelationFields {
     private(set) var sparesCleanup = false
     private(set) var mayBeRetried = false
     private(set) var isWithdrawn = false
+    private(set) var isRequested = false
     private(set) var cancelsChildrenFrom: Int64 = 0
     private(set) var child = StepKey("", 0)
     private(set) var parent: RunRelations.Parent?
@@ -87,6 +88,7 @@ struct RelationFields {
             case 13: mayBeRetried = try reader.bool()
             case 14: cancelsChildrenFrom = try reader.signed()
             case 15: isWithdrawn = try reader.bool()
+            case 16: isRequested = try reader.bool()
             default: throw reader.unknownField(in: "\(operation)")
             }
         }

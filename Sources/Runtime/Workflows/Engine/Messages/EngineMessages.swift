@@ -1,7 +1,8 @@
 import FlotillaActors
 import FlotillaIO
-import FlotillaRuns
-import FlotillaValues
+package import FlotillaRaft
+package import FlotillaRuns
+package import FlotillaValues
 
 // What others tell a run. Any node of the group takes it.
 
@@ -38,29 +39,65 @@ extension WorkflowEngine {
 
     /// - Parameter comparesInput: false for a call that the engine repeats, which its ID alone identifies.
     package func update(
-        _ id: String, name: String, input: [UInt8], updateID: String, timeout: Duration?, comparesInput: Bool
+        _ id: String, name: String, input: [UInt8], updateID: String, timeout: Duration?, comparesInput: Bool,
+        headers: RunHeaders? = nil
     ) async throws -> UpdateOutcome? {
         let deadline = timeout.map { environment.loop.now.advanced(by: $0) }
         do {
-            _ = try await send(Mailbox(.update, name), to: id, input, updateID, 1)
+            _ = try await send(Mailbox(.update, name), to: id, input, updateID, 1, headers: headers)
         } catch let error as WorkflowError where error.code == .conflict && !comparesInput {
             // The run has the call already, in another encoding.
         }
+        return try await outcome(ofUpdate: updateID, name: name, of: id, until: deadline)
+    }
+
+    /// Waits for the answer to an update that was sent before.
+    package func outcome(ofUpdate updateID: String, name: String, of id: String, timeout: Duration) async throws
+        -> UpdateOutcome?
+    {
+        let deadline = environment.loop.now.advanced(by: timeout)
+        try await namingErrors { [environment] in try await environment.client.barrier() }
+        return try await outcome(ofUpdate: updateID, name: name, of: id, until: deadline)
+    }
+
+    /// Returns the node that should validate a new update before it is sent, or nil if that has to wait for its receipt.
+    package func validatingNode(ofUpdate updateID: String, name: String, of id: String) async throws -> NodeID? {
+        let (key, node) = (RunKey(defaultNamespace, id), node)
+        let look: @Sendable (Run) -> NodeID? = { run in
+            // The messages that wait may change the verdict.
+            guard run.status == .running, run.steps[ReplayMarker(validatorOf: name).key] != nil,
+                run.messages?.senders[Mailbox(.update, name).sender(updateID)] == nil,
+                run.messages?.waitingCount ?? 0 == 0
+            else { return nil }
+            return run.isDormant ? node : run.owner ?? node
+        }
+        return try await namingErrors { [environment] in
+            // Most updates have no validator, and need no read from a majority.
+            guard try await environment.withMachine({ $0.state.runs.read(key, look) ?? nil }) != nil else { return nil }
+            return try await environment.readMachine { $0.state.runs.read(key, look) ?? nil }
+        }
+    }
+
+    private func outcome(ofUpdate updateID: String, name: String, of id: String, until deadline: MonotonicTime?)
+        async throws -> UpdateOutcome?
+    {
         let key = RunKey(defaultNamespace, id)
         while true {
             let bell = environment.bells.bell(for: key)
             defer { environment.bells.giveBack(bell, for: key) }
             let found = try await namingErrors { [environment] in
                 try await environment.withMachine {
-                    UpdateLook($0.state.runs[key], Mailbox(.update, name).sender(updateID))
+                    UpdateLook($0.state.runs[key], Mailbox(.update, name), updateID)
                 }
             }
             switch found {
             case .replied(.value(let value)): return .replied(try environment.codec.decode(value))
-            case .replied(.failure(let failure)): return .rejected(failure)
+            case .replied(.failure(let failure)): return .rejected(failure.mappingCause(environment.codec.decode))
             case .unanswered(let status):
                 throw WorkflowError(.wrongState, "workflow '\(id)' is \(status), and has not answered '\(updateID)'")
             case .removed: throw notFound(id)
+            case .unknown:
+                throw WorkflowError(.notFound, "workflow '\(id)' has no update '\(name)' with the ID '\(updateID)'")
             case .forgotten:
                 throw WorkflowError(
                     .wrongState,
@@ -113,8 +150,8 @@ extension WorkflowEngine {
 
     // MARK: Below
 
-    private func send(
-        _ box: Mailbox, to id: String, _ value: [UInt8], _ sender: String, _ number: UInt64
+    package func send(
+        _ box: Mailbox, to id: String, _ value: [UInt8], _ sender: String, _ number: UInt64, headers: RunHeaders? = nil
     ) async throws -> OperationResult {
         for (what, name, limit) in [
             ("name", box.name, WorkflowLimits.nameBytesMax),
@@ -133,7 +170,8 @@ extension WorkflowEngine {
         return try await proposing(
             .send(
                 MessageOperation.Sending(
-                    workflowID: id, box: box, value: encoded, sender: sender, number: number)),
+                    workflowID: id, box: box, value: encoded, sender: sender, number: number,
+                    headers: try headers?.encoded(by: environment.codec))),
             // Pausing a schedule is one way to relieve an overloaded fleet.
             isAdmitted: isChange && value.count <= 4_096)
     }
@@ -163,12 +201,14 @@ private enum UpdateLook: Sendable {
     /// The run has ended without an answer.
     case unanswered(WorkflowStatus)
     case removed
+    case unknown
     /// By an execution that is over.
     case forgotten
 
-    init(_ run: Run?, _ sender: ByteText) {
+    init(_ run: Run?, _ box: Mailbox, _ id: String) {
+        let sender = box.sender(id)
         guard let run, let messages = run.messages else {
-            self = .removed
+            self = run == nil ? .removed : .unknown
             return
         }
         if let reply = messages.answers[sender] {
@@ -176,7 +216,7 @@ private enum UpdateLook: Sendable {
             return
         }
         guard let message = messages.senders[sender]?.message else {
-            self = messages.senders[sender] == nil ? .removed : .forgotten
+            self = messages.senders[sender] == nil ? .unknown : .forgotten
             return
         }
         if let reply = messages.messages[message]?.reply {

@@ -14,6 +14,7 @@ extension HistoryReader {
                     bytes: message.content.value?.count ?? 0,
                     detail: .message(box.kind, sender: message.sender, failure: message.content.failure))
                 if !message.principal.isEmpty { event.principal = message.principal }
+                event.headers = message.headers
                 return event
             }
             guard let reply = message.reply else { return }

@@ -21,7 +21,8 @@ extension RunMessages {
         case .message(_, let sender, let failure):
             guard let box = Mailbox(key.name), boxes[key.name]?.count ?? 0 == event.occurrence else { return false }
             let content = failure.map(MessageContent.failure) ?? .value(event.value ?? [])
-            _ = add(Message(content: content, sender: sender, sentAt: event.recordedAt), to: box)
+            _ = add(
+                Message(content: content, sender: sender, sentAt: event.recordedAt, headers: event.headers), to: box)
         case .receipt(_, nil): end(key, with: .timedOut, at: event.recordedAt)
         case .receipt(_, let number?):
             guard messages[StepKey(event.name, number)] != nil else { return false }

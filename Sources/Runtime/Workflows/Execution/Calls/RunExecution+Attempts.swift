@@ -152,7 +152,7 @@ extension RunExecution {
         let context = stepContext(step, attempt: attempt, heart)
         let observesCancellation = policy?.isCancelledWithRun == true && listens(step)
         var inner = scope
-        if semantics == .v2 { inner = BranchScope(step: StepScope(context, runs: call.runs)) }
+        if semantics == .v2 { inner = BranchScope(step: StepScope(context, runs: call.runs), headers: scope.headers) }
         func run() async -> Result<[UInt8], any Error> {
             call.staysOnExecutor
                 ? await outcomeInPlace(

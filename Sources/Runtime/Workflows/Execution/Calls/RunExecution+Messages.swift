@@ -11,8 +11,10 @@ extension RunExecution {
     /// - Parameters:
     ///   - limit: nil waits as long as it takes; a time that is over is recorded as well.
     ///   - hasEnd: whether what it waits for has a time of its own, which others may move.
+    ///   - handler: set if a handler gets the message.
     package func receive<Value: Decodable>(
-        _ box: Mailbox, as type: Value.Type, within limit: WaitLimit? = nil, hasEnd: Bool = false
+        _ box: Mailbox, as type: Value.Type, within limit: WaitLimit? = nil, hasEnd: Bool = false,
+        for handler: HandlerWait? = nil
     ) async throws -> Received<Value> {
         try checkOutsideStep("a wait for \(box.kind) '\(box.name)'")
         try begin("\(box.kind)", box.name, counter: .receives)
@@ -30,7 +32,12 @@ extension RunExecution {
         try checkReceipt(of: ask)
         let position = positionBeforeTimeouts
         let madeAt = recorded.messages?.asks[ask] == nil ? positionIfNew(record) : nil
-        let traits = PendingCall.Traits(overdue: overdue(ask: ask))
+        var traits = PendingCall.Traits(overdue: overdue(ask: ask))
+        if handler != nil {
+            // Handlers keep receiving while a cancelled run cleans up.
+            traits.listens = !isCancelled
+            state.withLock { $0.handlers.waits[box] = record }
+        }
         let reply: PendingCall.Reply
         do {
             reply = try await self.schedule(record, .wait, traits: traits) { [self] in
@@ -60,7 +67,8 @@ extension RunExecution {
             let isEarly = try madeAt.map { try admit(receipt: record, madeAt: $0) } ?? false
             warnIfMisordered()
             let verdict = try await verdict(on: receipt)
-            let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict, isEarly: isEarly)
+            let refusal = verdict == nil ? try await refusal(of: receipt, in: box, by: handler?.validator) : nil
+            let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict, refusal, isEarly: isEarly)
             if case .rejected(let message, _) = received { try await untilRejected(message, in: box) }
             return received
         case .cancelled: throw Self.cancelled
@@ -69,15 +77,19 @@ extension RunExecution {
     }
 
     private func accept<Value: Decodable>(
-        _ receipt: MessageReceipt, for ask: StepKey, in box: Mailbox, _ verdict: WrongType?, isEarly: Bool
+        _ receipt: MessageReceipt, for ask: StepKey, in box: Mailbox, _ verdict: WrongType?,
+        _ refusal: WorkflowFailure?, isEarly: Bool
     ) throws -> Received<Value> {
         // After a rejection, so that a receipt without one proves that the code accepted the message.
         defer { recordReceipt(receipt, for: ask, isEarly: isEarly) }
         switch try readable(receipt) {
         case .timedOut: return .timedOut
-        case .message(_, .failure(let failure), _): return .failure(failure)
-        case .message(let number, .value(let bytes), let sender):
-            return try decodeMessage(bytes, StepKey(box.text.text, number), in: box, from: sender, verdict)
+        case .message(_, .failure(let failure), _, _): return .failure(failure)
+        case .message(let number, .value(let bytes), let sender, let headers):
+            let message = StepKey(box.text.text, number)
+            guard let refusal else { return try decodeMessage(bytes, message, in: box, from: sender, headers, verdict) }
+            reject(message, in: box, refusal.mappingCause(environment.codec.encode))
+            return .rejected(message: message, problem: refusal.message)
         }
     }
 

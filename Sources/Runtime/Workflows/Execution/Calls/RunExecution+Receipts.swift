@@ -16,7 +16,7 @@ struct NewReceipt {
 extension RunExecution {
     /// Only the next execution of the run waits for the record.
     func recordReceipt(_ receipt: MessageReceipt, for ask: StepKey, isEarly: Bool) {
-        guard case .message(let number, _, _) = receipt, !isDryRun, recorded.messages?.receipt(of: ask) == nil
+        guard case .message(let number, _, _, _) = receipt, !isDryRun, recorded.messages?.receipt(of: ask) == nil
         else { return }
         let new = NewReceipt(
             ask: ask, message: number, isMarked: isStrict && !isEarly && recorded.messages?.asks[ask] == nil)

@@ -8,8 +8,8 @@ package import FlotillaValues
 
 /// What a wait for a message got.
 package enum Received<Value> {
-    case value(Value, message: StepKey, sender: String)
-    /// The message could not be decoded.
+    case value(Value, message: StepKey, sender: String, headers: RunHeaders?)
+    /// The message could not be decoded, or a validator has refused it.
     case rejected(message: StepKey, problem: String)
     /// An outside system rejected the awakeable.
     case failure(WorkflowFailure)
@@ -49,19 +49,21 @@ extension RunExecution {
     /// - Returns: nil if it can, and for a Swift function.
     func verdict(on receipt: MessageReceipt) async throws -> WrongType? {
         guard isForeign, let check = MessageCheck.current,
-            case .message(_, .value(let bytes), _) = try readable(receipt)
+            case .message(_, .value(let bytes), _, _) = try readable(receipt)
         else { return nil }
         return try await check.problem(bytes).map { WrongType(expected: check.type, description: $0) }
     }
 
     func decodeMessage<Value: Decodable>(
-        _ bytes: [UInt8], _ message: StepKey, in box: Mailbox, from sender: String, _ verdict: WrongType?
+        _ bytes: [UInt8], _ message: StepKey, in box: Mailbox, from sender: String, _ headers: RunHeaders?,
+        _ verdict: WrongType?
     ) throws -> Received<Value> {
         let rejection = recordedRejection(of: message, in: box)
         if let rejection, semantics == .v2 { return .rejected(message: message, problem: rejection) }
         do {
             if let verdict { throw verdict }
-            return .value(try JSONCoding.decode(Value.self, from: bytes), message: message, sender: sender)
+            return .value(
+                try JSONCoding.decode(Value.self, from: bytes), message: message, sender: sender, headers: headers)
         } catch {
             let type = verdict?.expected ?? "\(Value.self)"
             let what = "\(box.kind) \(message.occurrence) '\(box.name)' of '\(sender)'"
@@ -93,11 +95,11 @@ extension RunExecution {
 
     private func recordedRejection(of message: StepKey, in box: Mailbox) -> String? {
         guard box.kind == .update else { return recorded.attempts[.rejection(of: message)]?.failure.message }
-        return recorded.messages?.messages[message]?.decodingFailure?.message
+        return recorded.messages?.messages[message]?.earlyRejection?.message
     }
 
     /// The sender of an update gets the rejection as its reply; other senders find it in the history.
-    private func reject(_ message: StepKey, in box: Mailbox, _ failure: WorkflowFailure) {
+    func reject(_ message: StepKey, in box: Mailbox, _ failure: WorkflowFailure) {
         guard !isDryRun else { return }
         if semantics == .v2 { state.withLock { _ = $0.scheduler.expected.insert(box.rejection(of: message)) } }
         guard box.kind != .update else {

@@ -15,8 +15,9 @@ extension RunExecution {
         let step = try stepKey("$signal/\(id)/\(name)", arguments: JSONCoding.canonical(value))
         _ = try await closing(step) {
             let content = OutboxMessage.Content.signal(name: name, value: try environment.codec.encode(value))
-            return try await outcome(
-                of: OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0), step)
+            var message = OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0)
+            message.headers = try outgoingHeaders()
+            return try await outcome(of: message, step)
         }
     }
 
@@ -72,7 +73,7 @@ extension RunExecution {
             type: type, input: try environment.codec.encode(environment.recordedForm(of: input)),
             attributes: try RunAttributes(checking: attributes))
         var message = OutboxMessage(workflowID: id, content: content, step: step, createdAt: 0)
-        message.options = options
+        (message.options, message.headers) = (options, try outgoingHeaders())
         markIfShielded(child: step)
         if options?.queue != nil, followsRelease4, recorded.type.name != scheduleTypeName {
             recordOnce(.queuedChildren)
@@ -98,12 +99,16 @@ extension RunExecution {
     }
 
     /// Waits for the end of a child, and decodes its output.
-    func result<Output: Decodable>(of child: RetryPlan.Child, as type: Output.Type) async throws -> Output {
+    func result<Output: Decodable>(of child: RetryPlan.Child, as type: Output.Type, cancelsWithCaller: Bool)
+        async throws -> Output
+    {
         try checkOutsideStep("a wait for child '\(child.workflowID)'")
         let redo = RetryPlan(children: [child])
         let outcome: WorkflowOutcome
         do {
-            outcome = try await end(of: child.key, id: child.workflowID)
+            outcome =
+                try await cancelsWithCaller
+                ? endOrCancellation(of: child.key, id: child.workflowID) : end(of: child.key, id: child.workflowID)
         } catch let error as CancellationError {
             state.withLock { $0.failures.noteCancelled(redo) }
             throw error
@@ -194,6 +199,9 @@ extension RunExecution {
             do { try recordOldSDKPatches() } catch { return fail(record, error) }
             do throws(WorkflowError) {
                 if message.options != nil { try environment.context.featureLevel.requireStartOptions(message.options) }
+                if message.headers != nil || message.cancelsChild {
+                    try environment.context.featureLevel.requireRelease4(for: "headers and cancellations of children")
+                }
             } catch {
                 // Recorded, so that a replay after the upgrade fails in the same way.
                 return submitFailure(failure(error, StepEffort(), nil), of: step)

@@ -88,6 +88,12 @@ package struct HistoryReplay {
             throw WorkflowError(.invalidInput, "the history was recorded by a newer version of Flotilla")
         }
         run.semantics = semantics
+        (run.headers, run.deeds) = (history.headers, history.deeds)
+        if let id = history.info.parent {
+            // A replay reads only the ID.
+            let parent = RunRelations.Parent(workflowID: id, runID: run.runID, execution: 1, child: StepKey("", 0))
+            run.withRelations { $0.parent = parent }
+        }
         let owner = run.checkpointRun(key, in: Self.group)
         for event in history.events {
             let step = StepKey(event.name, event.occurrence)

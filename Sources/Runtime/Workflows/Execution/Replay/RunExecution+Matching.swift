@@ -32,7 +32,11 @@ extension RunExecution {
         }
         if hasRecords { try await loadArchivedFingerprints() }
         state.withLock { $0.lifecycle.functionHasBegun = true }
-        return try await definition.run(input, WorkflowContext(execution: self))
+        let context = WorkflowContext(execution: self)
+        guard recorded.headers != nil else { return try await definition.run(input, context) }
+        return try await context.withHeaders(try texts(of: recorded.headers)) {
+            try await definition.run(input, context)
+        }
     }
 
     /// Calls are matched in the order of their making, so none of them can wait for the archive.

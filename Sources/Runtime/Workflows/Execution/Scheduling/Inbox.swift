@@ -59,7 +59,8 @@ struct Inbox {
         return recorded?.messages[key].map { message in
             RecordedOutcome(
                 place: place(of: call, message.sentAt),
-                outcome: .receipt(.message(key.occurrence, message.content, sender: message.sender)))
+                outcome: .receipt(
+                    .message(key.occurrence, message.content, sender: message.sender, headers: message.headers)))
         }
     }
 
@@ -91,7 +92,7 @@ struct Inbox {
     /// The payload of the next message of a mailbox, if that has arrived.
     func nextValue(in box: ByteText) -> [UInt8]? {
         let key = StepKey(box.text, next[box] ?? 0)
-        if case .receipt(.message(_, let content, _))? = arrived[key]?.outcome { return content.value }
+        if case .receipt(.message(_, let content, _, _))? = arrived[key]?.outcome { return content.value }
         return recorded?.messages[key]?.content.value
     }
 
@@ -101,7 +102,7 @@ struct Inbox {
 
     /// The outcome of a call was delivered.
     mutating func take(_ receipt: MessageReceipt, for call: StepKey) {
-        guard case .message(let number, _, _) = receipt, Mailbox(call.name)?.kind != .awakeable else { return }
+        guard case .message(let number, _, _, _) = receipt, Mailbox(call.name)?.kind != .awakeable else { return }
         next[call.name] = number + 1
         arrived[StepKey(call.name.text, number)] = nil
     }

@@ -21,6 +21,16 @@ package struct CallNames {
 
     private(set) var counts: [Name: UInt64] = [:]
     private var calls: Set<Call> = []
+    /// Replays depend on this limit, so it cannot change without a new `SemanticsVersion`.
+    private var callsUntilLong = 2_000
+
+    var isLong: Bool { callsUntilLong <= 0 }
+
+    /// - Returns: whether this call has made the history long.
+    mutating func noteCall() -> Bool {
+        callsUntilLong -= 1
+        return callsUntilLong == 0
+    }
 
     var running: [String] { calls.map { "\($0.kind) '\($0.name)'" }.sorted() }
 

@@ -22,6 +22,7 @@ struct ExecutionState {
     var foreign: ForeignLink?
 
     var queries: [ByteText: QueryAnswer] = [:]
+    var handlers = HandlerState()
     /// The answers of `patched`, which has one answer per ID.
     var patches: [ByteText: PatchAnswer] = [:]
     /// How children ended, because the function may ask again.

@@ -1,0 +1,90 @@
+import FlotillaIO
+public import FlotillaRuns
+public import FlotillaValues
+
+extension ChildWorkflow {
+    /// Cancels the child, and waits until it has cleaned up and finished. `result()` then tells how it ended.
+    ///
+    /// The request is recorded. It is also sent from a cancelled branch or run. It does nothing to a finished child.
+    /// - Parameter waits: false returns as soon as the request is durable in the child.
+    /// - Throws: `WorkflowError` with `cancelled`, or `CancellationError`, if the wait itself is cancelled.
+    public func cancel(waits: Bool = true) async throws {
+        try await execution.cancelChild(workflowID)
+        guard waits else { return }
+        func wait() async throws { _ = try await execution.end(of: key, id: workflowID) }
+        try await Task.isCancelled ? execution.shielded(wait) : wait()
+    }
+}
+
+extension WorkflowContext {
+    /// Starts a child workflow that can be cancelled together with the code that waits for it.
+    ///
+    /// ```swift
+    /// let quote = try await context.withTimeout(.minutes(5)) {
+    ///     try await context.child(fetchQuote, input: order, cancelsWithCaller: true).result()
+    /// }
+    /// ```
+    /// - Parameter cancelsWithCaller: if a timeout, a lost race or the run's cancellation ends the wait for the result, the
+    ///   child is cancelled, and the wait lasts until it has cleaned up. After a timeout or a race, you still get the result
+    ///   of a child that has completed or failed.
+    public func child<Input, Output>(
+        _ workflow: Workflow<Input, Output>, name: String? = nil, id: String? = nil, input: Input,
+        options: StartOptions = StartOptions(), attributes: [String: String] = [:],
+        whenParentEnds policy: ParentClosePolicy = .cancel, cancelsWithCaller: Bool
+    ) async throws -> ChildWorkflow<Output> {
+        func start() async throws -> ChildWorkflow<Output> {
+            try await child(
+                workflow, name: name, id: id, input: input, options: options, attributes: attributes,
+                whenParentEnds: policy)
+        }
+        guard cancelsWithCaller else { return try await start() }
+        try Task.checkCancellation()
+        var started: ChildWorkflow<Output>
+        do {
+            // A start that is on its way cannot be withdrawn, so the branch's cancellation waits for it.
+            started = try await execution.inTask(on: execution.executor, start, onCancel: { _ in })
+        } catch {
+            if execution.isCancelled, execution.isCancellation(error) { execution.noteObservation() }
+            throw error
+        }
+        guard !Task.isCancelled else {
+            _ = try await execution.cancelChild(started.key, id: started.workflowID, after: CancellationError())
+            throw CancellationError()
+        }
+        started.cancelsWithCaller = true
+        return started
+    }
+}
+
+extension RunExecution {
+    fileprivate func cancelChild(_ id: String) async throws {
+        try checkOutsideStep("the cancellation of child '\(id)'")
+        let step = count(ChildKey.cancel(id), counter: .steps)
+        let message = OutboxMessage(workflowID: id, content: .closeChild(.cancel), step: step, createdAt: 0)
+        do {
+            _ = try await shielded { try await outcome(of: message, step) }
+        } catch let error as WorkflowError where error.code == .notFound {
+            // The child has finished, and retention has removed it.
+        }
+    }
+
+    fileprivate func cancelChild(_ child: StepKey, id: String, after error: any Error) async throws -> WorkflowOutcome {
+        // A bug in a replay also cancels branches, so the request is checked like an undo step.
+        try await BranchScope.with({ $0.handledError = error }, { try await cancelChild(id) })
+        return try await shielded { try await end(of: child, id: id) }
+    }
+
+    /// Waits for the end of a child, and cancels the child if that wait is cancelled.
+    func endOrCancellation(of child: StepKey, id: String) async throws -> WorkflowOutcome {
+        do {
+            return try await end(of: child, id: id)
+        } catch let error where !isOver && (error is CancellationError || isCancellation(error)) {
+            let outcome = try await cancelChild(child, id: id, after: error)
+            switch outcome {
+            case .completed, .failed: if error is CancellationError { return outcome }
+            case .cancelled, .terminated, .continued: break
+            }
+            throw error
+        }
+    }
+}

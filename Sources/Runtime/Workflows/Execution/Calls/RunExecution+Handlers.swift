@@ -1,0 +1,151 @@
+import FlotillaIO
+package import FlotillaRuns
+import FlotillaValues
+
+// A handler is a `receive` followed by a branch, so it adds no kind of record. These rules hold for every language.
+
+struct HandlerState {
+    /// The number of messages that were received, and whose handlers have not ended.
+    var running = 0
+    /// No further message goes to a handler in this execution.
+    var isStopped = false
+    /// The updates whose handlers were cancelled.
+    var unanswered: [StepKey] = []
+    /// The open wait of each mailbox that has a handler.
+    var waits: [Mailbox: RecordKey] = [:]
+}
+
+/// The settings of a wait whose message goes to a handler.
+package struct HandlerWait: Sendable {
+    var validator: UpdateValidator?
+    /// The same validator for a query. A hosted function answers that between its turns.
+    var earlyValidator: UpdateValidator?
+
+    package init(validator: UpdateValidator? = nil, earlyValidator: UpdateValidator? = nil) {
+        (self.validator, self.earlyValidator) = (validator, earlyValidator ?? validator)
+    }
+}
+
+/// A received message, which must be passed to `RunExecution.handle`.
+package struct HandledMessage<Value: Sendable>: Sendable {
+    package let value: Value
+    package let sender: String
+    let box: Mailbox
+    let key: StepKey
+    let headers: [String: String]
+
+    /// The calls of a handler are named after its message, so concurrent handlers cannot take each other's records.
+    var prefix: String { "\(key.name)[\(key.occurrence)]/" }
+}
+
+extension RunExecution {
+    private struct HandlersStopped: Error {}
+
+    /// Waits for the next valid message of a handler.
+    /// - Returns: nil if this execution handles no more messages.
+    package func nextMessage<Value: Decodable & Sendable>(
+        in box: Mailbox, as type: Value.Type, _ wait: HandlerWait
+    ) async throws -> HandledMessage<Value>? {
+        guard semantics == .v2 else {
+            throw WorkflowError(.wrongState, "a run from before version 0.2.0 cannot have handlers; use receive")
+        }
+        guard state.withLock({ $0.handlers.waits[box] == nil }) else {
+            throw WorkflowError(.duplicateStep, "\(box.kind) '\(box.name)' has a handler already")
+        }
+        if let validator = wait.earlyValidator { offer(validator, for: box.name) }
+        defer {
+            state.withLock { state in
+                state.handlers.waits[box] = nil
+                if wait.validator != nil { state.queries[ByteText(ValidationQuery.name(of: box.name))] = nil }
+            }
+        }
+        do {
+            while !isContinuing, state.withLock({ !$0.handlers.isStopped }) {
+                guard case .value(let value, let key, let sender, let own) = try await receive(box, as: type, for: wait)
+                else { continue }
+                let headers = try texts(of: own)
+                state.withLock { $0.handlers.running += 1 }
+                return HandledMessage(value: value, sender: sender, box: box, key: key, headers: headers)
+            }
+        } catch is HandlersStopped {}
+        return nil
+    }
+
+    /// Runs the handler of a message, and answers an update with its result or its error.
+    /// - Throws: the error of a signal's handler, which has no sender to go to, and so must fail the function.
+    package func handle<Value>(_ message: HandledMessage<Value>, _ body: () async throws -> [UInt8]) async throws {
+        defer {
+            state.withLock { $0.handlers.running -= 1 }
+            watchers.tell()
+        }
+        // A handler that starts after the run's cancellation is no cleanup.
+        restore(.owed)
+        var scope = BranchScope.current
+        (scope.prefix, scope.isInHandler) = (message.prefix, true)
+        scope.headers.merge(message.headers) { $1 }
+        let answer: MessageContent
+        do {
+            answer = .value(try await BranchScope.$current.withValue(scope) { try await body() })
+        } catch {
+            guard !isOver else { return }
+            if error is CancellationError || isCancellation(error) {
+                return noteInterruption(of: message.key, in: message.box)
+            }
+            if message.box.kind == .signal { throw joinFailures([error], as: error) }
+            if recorded.messages?.messages[message.key]?.reply == nil {
+                try checkEnd(ofHandler: message.prefix, after: error)
+            }
+            answer = .failure(WorkflowFailure(withCauseOf: error).mappingCause(environment.codec.encode))
+        }
+        if message.box.kind == .update { try await reply(to: message.key, answer) }
+    }
+
+    /// An update stays unanswered, because an operator's retry may finish its handler. The run's end tells the sender.
+    private func noteInterruption(of message: StepKey, in box: Mailbox) {
+        if box.kind == .update { state.withLock { $0.handlers.unanswered.append(message) } }
+        // After an error in the middle of a replay, the warning would outlast the rollback.
+        guard recordAfterError == nil, followsRelease4 else { return }
+        warn(ReplayMarker(.unfinished, RecordKey(.step, message)))
+    }
+
+    /// Call this when a function continues without its handlers, so that no sender waits for the run's end.
+    func rejectUnansweredUpdates() async throws {
+        let failure = WorkflowFailure(WorkflowError(.rejected, "the handler was cancelled before it had finished"))
+        for message in state.withLock({ exchange(&$0.handlers.unanswered, with: []) }) {
+            try await reply(to: message, .failure(failure))
+        }
+    }
+
+    /// Returns the error of a function that a handler's failure has cancelled. A failed compensation must not be hidden.
+    package func failure(ofHandler failure: any Error, andFunction error: any Error) -> any Error {
+        (error as? WorkflowError)?.code == .compensationFailed ? error : joinFailures([failure], as: failure)
+    }
+
+    /// Pauses the run if a replay fails in an update's handler that had got further.
+    private func checkEnd(ofHandler prefix: String, after error: any Error) throws {
+        let later = state.withLock { state in
+            state.unclaimed.times.keys.filter { $0.key.name.text.utf8.contains(prefix.utf8) }.min()
+        }
+        if let later { throw pause(afterBranchError: "\(WorkflowFailure(error))".cut(600), before: later) }
+    }
+
+    package func waitForHandlers(stopping: Bool) async throws {
+        try checkOutsideStep("a wait for the handlers")
+        try checkOutsideHandler("wait for the handlers")
+        if stopping {
+            let waits = state.withLock { state in
+                state.handlers.isStopped = true
+                return state.handlers.waits.values.sorted()
+            }
+            for wait in waits { fail(wait, HandlersStopped()) }
+        }
+        let haveFinished: @Sendable () -> Bool = { [self] in state.withLock { $0.handlers.running == 0 } }
+        _ = try await condition("handlers", within: nil, holds: haveFinished) { haveFinished() ? true : nil }
+    }
+
+    func checkOutsideHandler(_ action: String) throws {
+        guard BranchScope.current.isInHandler else { return }
+        throw WorkflowError(
+            .wrongState, "a handler cannot \(action); set a variable, and let the workflow function do that")
+    }
+}

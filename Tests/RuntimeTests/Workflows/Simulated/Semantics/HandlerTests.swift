@@ -1,0 +1,213 @@
+import Flotilla
+import FlotillaIO
+import FlotillaSimulation
+import Testing
+
+@testable import FlotillaNode
+@testable import RuntimeTestSupport
+
+@Suite struct HandlerTests: Deploying {
+    private let world = Semantics.World()
+    private static let add = WorkflowSignal<Int>("add")
+    private static let withdraw = WorkflowUpdate<Int, Int>("withdraw")
+
+    private func account(limit: Int = 100, hasBug: Bool = false, waits: Bool = true) -> [any RegisterableWorkflow] {
+        let workflow = Semantics.workflow { context in
+            let balance = context.variable(100)
+            let handlers: [MessageHandler] = [
+                .on(Self.add) {
+                    try await world.step("add \($0)", context, seconds: abs($0), failures: $0 < 0 ? 1 : 0)
+                },
+                .on(Self.withdraw, validator: { if $0 > min(limit, balance.value) { throw Semantics.Declined() } }) {
+                    amount in
+                    if hasBug || amount == 13 { throw Semantics.Declined(code: 13) }
+                    balance.update { $0 -= amount }
+                    try await world.step("pay \(amount)", context)
+                    try await context.sleep(for: .seconds(amount))
+                    return amount
+                },
+            ]
+            try await context.withHandlers(handlers) {
+                _ = try await context.receive(Semantics.proceed)
+                if waits { try await context.waitForHandlers() }
+            }
+        }
+        return [workflow]
+    }
+
+    private func withdraw(_ amount: Int, _ node: Node) async throws -> String {
+        do {
+            return "\(try await node.update("run", Self.withdraw, amount, updateID: "u\(amount)"))"
+        } catch let error as WorkflowError {
+            return "\(error.code) \(error.cause(as: Semantics.Declined.self)?.code ?? 0)"
+        }
+    }
+
+    @Test("handlers run concurrently, and the function can wait for them across a crash")
+    func concurrent() async throws {
+        try await play(account()) { simulation in
+            for seconds in [20, 1] { try await simulation.signal("run", Self.add, seconds) }
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .running)
+            try await simulation.redeploy()
+            #expect(try await simulation.status(after: 30) == .completed)
+            #expect(try await warnings(simulation) == "")
+        }
+        #expect(world.effects == ["add 1", "add 20"])
+    }
+
+    @Test("a refusal leaves no record on any node, also of an evicted run", arguments: [2, 120])
+    func refusal(idle: Int) async throws {
+        try await withSimulation(seed: 1, nodes: 3, workflows: account()) { simulation in
+            try await simulation.submit(Semantics.workflow { _ in }, id: "run")
+            await simulation.advance(by: .seconds(idle))
+            for node in 1...3 { #expect(try await withdraw(101, simulation.node(node)) == "rejected 51") }
+            #expect(try await simulation.node(1).history(of: "run").events.count { $0.kind == "message" } == 0)
+            for node in 1...3 { #expect(try await withdraw(60, simulation.node(node)) == "60") }
+            #expect(try await withdraw(13, simulation.node(2)) == "rejected 13")
+        }
+        #expect(world.effects == ["pay 60"])
+    }
+
+    @Test("a validator runs again at the receipt, and a replay keeps its verdicts")
+    func changedValidator() async throws {
+        try await play(account(limit: 70)) { simulation in
+            try await simulation.control("run", .pause)
+            for amount in [80, 60, 50] {
+                try await simulation.node(1).startUpdate("run", Self.withdraw, amount, updateID: "u\(amount)")
+            }
+            try await simulation.control("run", .resume)
+            await simulation.advance(by: .seconds(2))
+            for limit in [1, 100] {
+                #expect(try await check(account(limit: limit), simulation) == [])
+                try await deploy(account(limit: limit), simulation)
+            }
+            #expect(try await simulation.node(1).result(of: "run", Self.withdraw, updateID: "u60") == 60)
+            for amount in [80, 50] { #expect(try await withdraw(amount, simulation.node(1)) == "rejected 51") }
+            let unknown = await #expect(throws: WorkflowError.self) {
+                try await simulation.node(1).result(of: "run", Self.withdraw, updateID: "other")
+            }
+            #expect(unknown?.code == .notFound)
+        }
+        #expect(world.effects == ["pay 60"])
+    }
+
+    @Test("a bug in a deploy pauses the run instead of rejecting a half-done update")
+    func bug() async throws {
+        try await play(account()) { simulation in
+            try await simulation.node(1).startUpdate("run", Self.withdraw, 60, updateID: "u60")
+            await simulation.advance(by: .seconds(2))
+            try await deploy(account(hasBug: true), simulation)
+            #expect(try await pauseReason(simulation).contains("has failed during replay"))
+            try await deploy(account(), simulation)
+            #expect(try await withdraw(60, simulation.node(1)) == "60")
+        }
+        #expect(world.effects == ["pay 60"])
+    }
+
+    @Test("a handler that the function's end cuts off is reported to its sender and to operators")
+    func unfinished() async throws {
+        try await play(account(waits: false)) { simulation in
+            try await simulation.node(1).startUpdate("run", Self.withdraw, 60, updateID: "u60")
+            await simulation.advance(by: .seconds(2))
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status() == .completed)
+            #expect(try await withdraw(60, simulation.node(1)) == "rejected 0")
+            #expect(try await warnings(simulation).contains("the handler of update/withdraw#0 was cancelled"))
+        }
+    }
+
+    @Test("the error of a signal's handler fails the run, and a retry finishes all handlers")
+    func failure() async throws {
+        try await play(account()) { simulation in
+            for seconds in [5, -1] { try await simulation.signal("run", Self.add, seconds) }
+            #expect(try await simulation.status() == .failed)
+            try await simulation.control("run", .retry)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            #expect(try await simulation.status(after: 10) == .completed)
+            #expect(try await warnings(simulation) == "")
+        }
+        #expect(world.effects == ["add -1 failed", "add -1", "add 5"])
+    }
+
+    @Test("the handlers of a cancelled run still change its state, and start no step")
+    func cancellation() async throws {
+        let code = Semantics.workflow { context in
+            let isConfirmed = context.variable(false)
+            let handler = MessageHandler.on(Self.add) { _ in
+                isConfirmed.set(true)
+                try await world.step("late", context)
+            }
+            try await context.withHandlers([handler]) {
+                do { try await context.sleep(for: .days(1)) } catch {
+                    try await context.condition("confirmed") { isConfirmed.value }
+                    try await world.step("cleanup", context)
+                    throw error
+                }
+            }
+        }
+        try await play([code]) { simulation in
+            try await simulation.control("run", .cancel)
+            #expect(try await simulation.status() == .running)
+            try await simulation.signal("run", Self.add, 1)
+            #expect(try await simulation.status() == .cancelled)
+        }
+        #expect(world.effects == ["cleanup"])
+    }
+
+    @Test("a handler can neither wait for itself nor continue as new", arguments: [false, true])
+    func misuse(continues: Bool) async throws {
+        let code = Semantics.workflow { context in
+            let handler = MessageHandler.on(Self.add) { _ in
+                if continues { try await context.continueAsNew(NoInput()) }
+                try await context.waitForHandlers()
+            }
+            try await context.withHandlers([handler]) { try await context.sleep(for: .days(1)) }
+        }
+        try await play([code]) { simulation in
+            try await simulation.signal("run", Self.add, 1)
+            #expect(try await simulation.status() == .failed)
+            #expect(try await simulation.node(1).describe("run").failure?.message.hasPrefix("a handler cannot") == true)
+        }
+    }
+
+    @Test("a busy run handles each message once across continuations and crashes", arguments: UInt64(1)...3)
+    func busy(seed: UInt64) async throws {
+        let sum = Workflow("sum", version: 1) { (carried: [Int], context: WorkflowContext) -> [Int] in
+            let seen = context.variable(carried)
+            let note: @Sendable (Int) async throws -> Int = { value in
+                let result = try await context.step("echo") { step in
+                    try await step.clock.sleep(for: .milliseconds(value % 7 * 40))
+                    return value
+                }
+                seen.update { $0.append(result) }
+                return result
+            }
+            return try await context.withHandlers([
+                .on(Self.add) { _ = try await note($0) }, .on(Self.withdraw, validator: { _ in }, note),
+            ]) {
+                try await context.condition("enough") { seen.value.count >= min(60, carried.count + 7) }
+                try await context.waitForHandlers(stopping: true)
+                if seen.value.count < 60 { try await context.continueAsNew(seen.value) }
+                return seen.value.sorted()
+            }
+        }
+        try await withSimulation(seed: seed, nodes: 3, workflows: [sum]) { simulation in
+            try await simulation.submit(sum, id: "run", input: [])
+            for value in stride(from: 0, to: 60, by: 2) {
+                try await simulation.signal("run", Self.add, value)
+                try await simulation.ask {
+                    try await $0.startUpdate("run", Self.withdraw, value + 1, updateID: "u\(value)")
+                }
+                await simulation.advance(by: .milliseconds(50))
+                guard value % 10 == 8 else { continue }
+                simulation.crash(value % 3 + 1)
+                simulation.restart(value % 3 + 1)
+                try await simulation.untilFormed()
+            }
+            #expect(try await simulation.status(after: 30) == .completed)
+            #expect(try await simulation.node(1).result(of: "run", as: [Int].self) == Array(0..<60))
+            #expect(try await simulation.node(2).result(of: "run", Self.withdraw, updateID: "u4") == 5)
+        }
+    }
+}
