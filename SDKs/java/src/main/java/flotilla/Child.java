@@ -32,4 +32,17 @@ public final class Child<O> {
     public O result() {
         return context.decode(context.call(new Frame(Wire.AWAIT).options("of", call)), type, "child", id());
     }
+
+    /**
+     * Cancels the child, and waits until it has cleaned up. {@link #result} then tells how it ended. This also works in a
+     * cancelled branch or run, and does nothing to a finished child.
+     */
+    public void cancel() {
+        context.call(new Frame(Wire.CANCEL_CHILD).options("of", call));
+    }
+
+    /** Cancels the child, and returns as soon as that request is durable. */
+    public void requestCancel() {
+        context.call(new Frame(Wire.CANCEL_CHILD).options("of", call, "wait", false));
+    }
 }

@@ -1,5 +1,7 @@
 package flotilla;
 
+import java.util.Collections;
+
 /** How a child workflow starts. Instances are immutable. */
 public final class ChildOptions {
     final Json json;
@@ -28,9 +30,23 @@ public final class ChildOptions {
         return new ChildOptions(json.with("whenParentEnds", policy));
     }
 
-    /** Sets the child's attributes, queue, delay and timeout. */
+    /**
+     * Cancels the child if a timeout, or the cancellation of a branch or the run, ends the wait for its result. That wait
+     * then lasts until the child has cleaned up. The default of {@link #whenParentEnds} becomes {@code CANCEL}.
+     */
+    public ChildOptions cancelWithCaller() {
+        return new ChildOptions(json.with("cancelsWithCaller", true));
+    }
+
+    /** Adds a {@linkplain RunContext#headers header} to those that the child inherits. */
+    public ChildOptions header(String name, String value) {
+        return new ChildOptions(Headers.addTo(json, Collections.singletonMap(name, value)));
+    }
+
+    /** Sets the child's attributes, queue, delay and timeout, and adds the headers. */
     public ChildOptions start(StartOptions options) {
-        return new ChildOptions(json.with("options", options.json.members().get("options"))
+        return new ChildOptions(Headers.addTo(json, Headers.of(options.json))
+                .with("options", options.json.members().get("options"))
                 .with("attributes", options.json.members().get("attributes")));
     }
 

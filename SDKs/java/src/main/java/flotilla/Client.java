@@ -2,10 +2,12 @@ package flotilla;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import java.time.Duration;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Function;
 import java.util.stream.Stream;
 
@@ -51,6 +53,11 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
                 "id", Objects.requireNonNull(id, "id"), "signal", signal,
                 "input", host.values.input(input, workflow.input, workflow.name()),
                 "attributes", extras.get("attributes"), "options", extras.get("options"));
+        return host.interceptors.request(InterceptedCall.Kind.START, workflow.name(), id, Headers.of(options.json),
+                headers -> post(workflow, id, input, options, Headers.addTo(body, headers)));
+    }
+
+    private <I, O> CompletableFuture<Run<O>> post(Workflow<I, O> workflow, String id, I input, StartOptions options, Json body) {
         Function<Json, CompletableFuture<Run<O>>> send = start -> to("POST", "/v1/workflows").body(start)
                 .traceparent(options.json.get("traceparent").asText())
                 .send(json -> run(workflow, json.get("id").asText()));
@@ -92,6 +99,33 @@ public abstract sealed class Client implements AutoCloseable permits Node, Remot
     public CompletableFuture<Long> count(RunFilter filter) {
         return to("GET", "/v1/workflow-count?" + filter.query())
                 .send(json -> Request.whole(json).get("count").asLong());
+    }
+
+    /**
+     * Deletes the runs that finished at least this long ago, and returns their number. {@link BulkRequest#prune} selects
+     * by a filter instead.
+     */
+    public CompletableFuture<Long> prune(Duration olderThan) {
+        Check.that(!olderThan.isNegative(), "olderThan must not be negative, got " + olderThan);
+        return prune("olderThan=" + JsonWriter.text(olderThan));
+    }
+
+    /** Deletes all but the most recently finished runs, and returns the number of deleted ones. */
+    public CompletableFuture<Long> pruneKeepLast(int count) {
+        return prune("keep=" + Check.atLeast(0, count, "count"));
+    }
+
+    private CompletableFuture<Long> prune(String limit) {
+        var pruned = new AtomicLong();
+        return to("DELETE", "/v1/workflows?finished=1&" + limit).until(json -> {
+            pruned.addAndGet(Request.whole(json).get("pruned").asLong());
+            return !json.get("hasMore").isTrue();
+        }).send(json -> pruned.get());
+    }
+
+    /** Returns the operations on many runs at once. */
+    public Bulk bulk() {
+        return new Bulk(this);
     }
 
     /** Completes an awakeable with a value. */

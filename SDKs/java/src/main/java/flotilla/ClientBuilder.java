@@ -13,6 +13,7 @@ import java.util.Objects;
  */
 public abstract class ClientBuilder<B extends ClientBuilder<B>> {
     final List<Definition> definitions = new ArrayList<>();
+    final List<Interceptor> interceptors = new ArrayList<>();
     Json hello = Json.EMPTY;
     Json settings = Json.EMPTY;
     JsonCodec codec;
@@ -53,6 +54,12 @@ public abstract class ClientBuilder<B extends ClientBuilder<B>> {
     /** Adds workflows, objects, services and exception types. */
     public B add(Definition... more) {
         definitions.addAll(List.of(more));
+        return self();
+    }
+
+    /** Adds hooks around client calls, workflow functions, handlers and steps. The first one is outermost. */
+    public B interceptors(Interceptor... more) {
+        interceptors.addAll(List.of(more));
         return self();
     }
 

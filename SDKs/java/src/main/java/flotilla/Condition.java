@@ -23,7 +23,7 @@ final class Condition {
     /** Returns the recorded value, or nothing after the timeout. */
     static byte[] await(Fiber fiber, String name, Duration timeout, TypeRef<?> type, Supplier<?> function) {
         int number = fiber.send(new Frame(Wire.CONDITION, name).options("timeout", timeout, "recheck", true));
-        var condition = new Condition(fiber.execution, number, type, function);
+        var condition = new Condition(fiber.execution, number, type, () -> fiber.execution.read(fiber.headers, function));
         Frame event;
         do {
             fiber.execution.conditions.put(number, condition::evaluate);

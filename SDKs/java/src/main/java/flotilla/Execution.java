@@ -34,6 +34,7 @@ final class Execution {
     final Host host;
     final String workflowId;
     final Json facts;
+    final Map<String, String> headers;
     final Workflow<?, ?> workflow;
     /** The context class loader of its threads is that of the workflow function. */
     final ClassLoader loader;
@@ -42,6 +43,7 @@ final class Execution {
     volatile boolean isOver;
     volatile boolean isRunCancelled;
     volatile boolean isReplaying;
+    volatile boolean isHistoryLong;
     /** The branch that is running workflow code. */
     volatile Fiber running;
 
@@ -55,6 +57,8 @@ final class Execution {
     final Set<Throwable> restored = Collections.newSetFromMap(new IdentityHashMap<>(2));
     /** The exceptions of the branches that are neither joined nor logged yet. */
     final Map<Branch<?>, Throwable> unjoined = new LinkedHashMap<>();
+    /** Null until the function registers one. */
+    Handlers handlers;
     int endedBranches;
     boolean isContinuing;
     /** How many messages and results of each name were decoded. */
@@ -71,6 +75,9 @@ final class Execution {
     private final Set<Fiber> fibers = new LinkedHashSet<>();
     /** The caller of a patch, which runs first in the next turn. No branch runs until then. */
     private Fiber atPatch;
+    /** The thread that is running a predicate, a validator or a query's handler, and the headers that it sees. */
+    private Thread reader;
+    private Map<String, String> readerHeaders;
     private int lastCall;
     private boolean isInTurn;
     private boolean hasRunCode;
@@ -86,6 +93,7 @@ final class Execution {
         this.host = host;
         number = begin.execution;
         facts = Json.wrap(begin.options);
+        headers = Headers.of(facts);
         workflowId = facts.get("workflowId").asText();
         workflow = host.registry.workflow(begin.name, facts.get("version").asLong());
         loader = workflow.function.getClass().getClassLoader();
@@ -177,8 +185,28 @@ final class Execution {
 
     private void answer(Work query) {
         Thread.currentThread().setContextClassLoader(loader);
-        query.run(() -> queries.get(query.frame.name).apply(query.frame.payload));
+        Frame frame = query.frame;
+        query.run(() -> frame.has(Wire.FLAG_VALIDATE)
+                ? handlers.validate(frame) : read(headers, () -> queries.get(frame.name).apply(frame.payload)));
         advance();
+    }
+
+    /** Runs code that may read the function's variables and these headers, and may make no call. */
+    <T> T read(Map<String, String> visible, Supplier<T> code) {
+        reader = Thread.currentThread();
+        readerHeaders = visible;
+        try {
+            return code.get();
+        } finally {
+            reader = null;
+        }
+    }
+
+    Map<String, String> headersOfCaller() {
+        if (reader == Thread.currentThread()) return readerHeaders;
+        Fiber fiber = running;
+        // A finally block may read them during an eviction.
+        return (fiber != null && fiber.thread == Thread.currentThread() ? fiber : fiber()).headers;
     }
 
     private void resume(Fiber fiber) {
@@ -220,7 +248,14 @@ final class Execution {
 
     private void apply(Frame event) {
         switch (event.kind) {
-            case Wire.TURN -> isReplaying = host.isReplayer || event.has(Wire.FLAG_REPLAYING);
+            case Wire.TURN -> {
+                isReplaying = host.isReplayer || event.has(Wire.FLAG_REPLAYING);
+                if (event.has(Wire.FLAG_LONG_HISTORY) && !isHistoryLong) {
+                    isHistoryLong = true;
+                    // A predicate may read it, and predicates run only in a turn in which a branch does.
+                    if (!conditions.isEmpty()) new Fiber(this, null, false, fiber -> { }).wake();
+                }
+            }
             case Wire.BEGIN -> {
                 scopes.put(0, new Scope(0));
                 new Fiber(this, null, false, fiber -> fiber.runWorkflow(workflow, event.payload)).wake();
@@ -304,12 +339,12 @@ final class Execution {
     /** Returns the caller's branch, or explains why the caller may not use the workflow's context. */
     Fiber fiber() {
         Fiber fiber = running;
-        if (fiber == null || fiber.thread != Thread.currentThread()) {
+        if (fiber == null || fiber.thread != Thread.currentThread() || reader != null) {
             if (isOver) throw new FlotillaException(ErrorCode.CONTEXT_ENDED, "this workflow context has ended");
             throw new FlotillaException(ErrorCode.WRONG_STATE, "only the workflow function and its branches may use the"
                     + " workflow context, because a replay must repeat their calls in order. Use fork or map instead of"
-                    + " threads, executors and parallel streams. In a step, use its StepContext. Conditions and query"
-                    + " handlers may only read variables");
+                    + " threads, executors and parallel streams. In a step, use its StepContext. Conditions,"
+                    + " validators and query handlers may only read variables");
         }
         fiber.checkLive();
         Fiber.checkStack();

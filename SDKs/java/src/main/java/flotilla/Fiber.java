@@ -1,6 +1,7 @@
 package flotilla;
 
 import java.util.ArrayDeque;
+import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ThreadLocalRandom;
@@ -22,6 +23,7 @@ final class Fiber implements Runnable {
     final Execution execution;
     Thread thread;
     Scope scope;
+    Map<String, String> headers;
     /** Whether this branch has received the run's cancellation. */
     boolean hasHeard;
     boolean isReady;
@@ -38,6 +40,7 @@ final class Fiber implements Runnable {
     Fiber(Execution execution, Scope outer, boolean hasHeard, Consumer<Fiber> code) {
         this.execution = execution;
         scope = outer;
+        headers = outer == null ? execution.headers : outer.fiber.headers;
         this.hasHeard = hasHeard;
         this.code = code;
     }
@@ -259,27 +262,31 @@ final class Fiber implements Runnable {
     Frame receive(Frame call, TypeRef<?> type, boolean allowsNull) {
         send(call);
         Frame event;
-        while ((event = next()).kind == Wire.CHECK) {
-            String problem = "";
-            try {
-                Object value = execution.host.values.decode(event.payload, type, ErrorCode.UNDECODABLE_INPUT);
-                if (value == null && !allowsNull) problem = "null is not a " + type;
-            } catch (FlotillaException e) {
-                problem = e.getMessage();
-            }
-            execution.send(new Frame(Wire.CHECKED).call(event.call).text(problem));
-        }
+        while ((event = next()).kind == Wire.CHECK) checkType(event, type, allowsNull);
         return value(event);
+    }
+
+    void checkType(Frame check, TypeRef<?> type, boolean allowsNull) {
+        String problem = "";
+        try {
+            Object value = execution.host.values.decode(check.payload, type, ErrorCode.UNDECODABLE_INPUT);
+            if (value == null && !allowsNull) problem = "null is not a " + type;
+        } catch (FlotillaException e) {
+            problem = e.getMessage();
+        }
+        execution.send(new Frame(Wire.CHECKED).call(check.call).text(problem));
     }
 
     // Scopes.
 
     <I, O> void runWorkflow(Workflow<I, O> workflow, byte[] input) {
         Values values = execution.host.values;
-        Outcome<byte[]> outcome = runScope(0, () -> {
+        Callable<byte[]> function = () -> {
             O output = workflow.function.run(Input.decode(this, input, workflow.input), new WorkflowContext(execution));
             return values.checked(output, workflow.output, "the output", this).bytes();
-        });
+        };
+        Outcome<byte[]> outcome = runScope(0, () -> execution.host.interceptors.around(
+                InterceptedCall.Kind.WORKFLOW, workflow.name(), execution, headers, function));
         if (!execution.isReplaying) {
             execution.unjoined.values().forEach(dropped -> Log.failure(
                     "a branch of workflow '" + execution.workflowId + "' failed, and nobody has joined it", dropped));
@@ -289,6 +296,8 @@ final class Fiber implements Runnable {
                 || error instanceof Continuation || endsAsCancelled(error)) {
             return;
         }
+        // The handler that has cancelled the function has logged its own exception.
+        if (error instanceof Errors.BranchCancelled && execution.handlers != null && execution.handlers.failure != null) return;
         // A bug only pauses a strict run, and nothing fails a run that continues as new.
         String what = isBug(error) || execution.isContinuing ? "has thrown an exception" : "failed";
         Log.failure("workflow '" + execution.workflowId + "' " + what, error);
@@ -317,18 +326,23 @@ final class Fiber implements Runnable {
         scope = inner;
         Outcome<T> outcome = Outcome.of(part);
         if (execution.isOver) throw new ExecutionOver();
-        if (outcome.error() != null) reportSuppressed(outcome.error(), number == 0);
-        if (!inner.branches.isEmpty() && isBug(outcome.error())) {
+        boolean isFinal = number == 0 || inner.isHandler;
+        boolean endsHandlers = number == 0 && execution.handlers != null;
+        if (outcome.error() != null) reportSuppressed(outcome.error(), isFinal);
+        if ((endsHandlers || !inner.branches.isEmpty()) && isBug(outcome.error())) {
             // A strict run must pause before its other branches are cancelled and start their undo steps.
             execution.send(new Frame(Wire.MISMATCH).options("ifStrict", true)
                     .text(execution.host.errors.suspicion(outcome.error())));
         }
         for (Branch<?> branch : inner.branches) branch.requestCancellation();
+        if (endsHandlers) execution.handlers.close();
         while (!inner.branches.isEmpty()) inner.branches.iterator().next().awaitEnd(this);
+        // A cancelled branch may have registered the first handler.
+        if (number == 0 && execution.handlers != null) execution.handlers.close();
         scope = outer;
         execution.scopes.remove(number);
-        Frame end = outcome.error() == null ? new Frame(Wire.EXIT) : thrown(outcome.error(), number == 0);
-        if (number == 0 && outcome.error() == null) end.payload((byte[]) outcome.value());
+        Frame end = outcome.error() == null ? new Frame(Wire.EXIT) : thrown(outcome.error(), isFinal);
+        if (isFinal && outcome.error() == null) end.payload((byte[]) outcome.value());
         execution.send(end.call(number));
         return outcome;
     }
@@ -351,7 +365,7 @@ final class Fiber implements Runnable {
                 && !execution.host.failedRuns.containsKey(execution.facts.get("runId").asText());
     }
 
-    private boolean isBug(Throwable error) {
+    boolean isBug(Throwable error) {
         return Errors.chain(error).stream()
                 .takeWhile(cause -> !execution.restored.contains(cause))
                 .anyMatch(cause -> cause instanceof NullPointerException || cause instanceof LinkageError);

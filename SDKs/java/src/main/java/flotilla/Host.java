@@ -24,6 +24,7 @@ final class Host implements Link.Listener {
     final Registry registry;
     final Values values;
     final Errors errors;
+    final Interceptors interceptors;
     final Threads threads;
     final Link link;
     final Log log = new Log();
@@ -59,6 +60,7 @@ final class Host implements Link.Listener {
         values = new Values(builder.codec == null ? new JacksonCodec() : builder.codec);
         errors = new Errors(values, builder.definitions);
         registry = new Registry(builder.definitions);
+        interceptors = new Interceptors(builder.interceptors);
         isReplayer = role.equals("replay") || builder instanceof DeployCheck.Builder;
         // Virtual time stands still while a turn is open, so a simulated run must never wait for a thread.
         int limit = role.equals("simulation") || isReplayer ? Integer.MAX_VALUE : builder.threadLimit();

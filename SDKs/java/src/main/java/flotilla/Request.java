@@ -8,6 +8,7 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.function.Function;
+import java.util.function.Predicate;
 import java.util.stream.Stream;
 import java.util.stream.StreamSupport;
 
@@ -22,7 +23,7 @@ final class Request {
     private final ClassLoader loader = Thread.currentThread().getContextClassLoader();
     private final Thread caller = Thread.currentThread();
     private CompletableFuture<?> outcome;
-    private boolean repeatsWhilePending;
+    private Predicate<Frame> isPending = reply -> false;
 
     Request(Host host, String method, String target) {
         this.host = host;
@@ -51,7 +52,13 @@ final class Request {
 
     /** Repeats the request for as long as its status is 202. */
     Request untilDone() {
-        repeatsWhilePending = true;
+        isPending = reply -> reply.scope == 202;
+        return this;
+    }
+
+    /** Repeats a request without a body until a response is the last. The predicate sees each response once. */
+    Request until(Predicate<Json> isLast) {
+        isPending = reply -> !isLast.test(Json.parse(reply.payload));
         return this;
     }
 
@@ -67,12 +74,16 @@ final class Request {
         return bytes(body -> convert.apply(body.length == 0 ? Json.NULL : Json.parse(body)));
     }
 
-    <T> CompletableFuture<T> bytes(Function<byte[], T> reader) {
+    static void checkCaller() {
         Fiber.checkStack();
         if (Fiber.isInWorkflowCode()) {
             throw new FlotillaException(ErrorCode.WRONG_STATE, "a workflow function cannot use a client, because every"
                     + " replay would repeat the request; use the workflow context, or move the request into a step");
         }
+    }
+
+    <T> CompletableFuture<T> bytes(Function<byte[], T> reader) {
+        checkCaller();
         var future = new CompletableFuture<T>();
         ask(future, reader);
         future.whenComplete((value, error) -> withdraw());
@@ -97,7 +108,7 @@ final class Request {
         host.ask(frame, reply -> host.callBack(loader, () -> {
             try {
                 if (reply.kind == Wire.REFUSAL) throw host.errors.restore(Json.wrap(reply.payload));
-                if (reply.scope != 202 || !repeatsWhilePending) {
+                if (!isPending.test(reply)) {
                     future.complete(reader.apply(reply.payload));
                 } else if (!future.isDone()) {
                     // The library has chosen the ID of an update or an object call if the caller has not.

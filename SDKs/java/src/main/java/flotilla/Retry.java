@@ -2,6 +2,7 @@ package flotilla;
 
 import java.time.Duration;
 import java.util.Objects;
+import java.util.function.Function;
 import java.util.function.Predicate;
 
 /**
@@ -12,24 +13,27 @@ import java.util.function.Predicate;
 public final class Retry {
     final Json json;
     final Predicate<Throwable> isRetryable;
+    /** Null if the backoff always applies. */
+    final Function<Throwable, Duration> chosenDelay;
 
-    private Retry(Json json, Predicate<Throwable> isRetryable) {
+    private Retry(Json json, Predicate<Throwable> isRetryable, Function<Throwable, Duration> chosenDelay) {
         this.json = json;
         this.isRetryable = isRetryable;
+        this.chosenDelay = chosenDelay;
     }
 
     /** Returns a policy with at most this many attempts, including the first. Failovers do not reset the count. */
     public static Retry attempts(int count) {
-        return new Retry(Json.object("attempts", Check.atLeast(1, count, "attempts")), error -> true);
+        return new Retry(Json.object("attempts", Check.atLeast(1, count, "attempts")), error -> true, null);
     }
 
     /** Returns a policy that retries until the step succeeds. */
     public static Retry forever() {
-        return new Retry(Json.object("attempts", Json.NULL), error -> true);
+        return new Retry(Json.object("attempts", Json.NULL), error -> true, null);
     }
 
     private Retry with(String name, Object value) {
-        return new Retry(json.with(name, Objects.requireNonNull(value, name)), isRetryable);
+        return new Retry(json.with(name, Objects.requireNonNull(value, name)), isRetryable, chosenDelay);
     }
 
     /** Sets the delay before the second attempt. */
@@ -79,6 +83,16 @@ public final class Retry {
      * attempt or heartbeat timeout, which is retried while attempts remain.
      */
     public Retry retryIf(Predicate<Throwable> predicate) {
-        return new Retry(json, Objects.requireNonNull(predicate, "predicate"));
+        return new Retry(json, Objects.requireNonNull(predicate, "predicate"), chosenDelay);
+    }
+
+    /**
+     * Lets an attempt's exception choose the delay before the next one, for example from a {@code Retry-After} header.
+     *
+     * <p>The function returns null for the usual backoff. A negative delay counts as zero, and the longest is 100 years.
+     * Neither {@link #maxDelay} nor jitter applies to it. The limits on attempts and on their total time do.
+     */
+    public Retry retryAfter(Function<Throwable, Duration> delay) {
+        return new Retry(json, isRetryable, Objects.requireNonNull(delay, "delay"));
     }
 }

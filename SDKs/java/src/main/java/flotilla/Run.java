@@ -1,10 +1,13 @@
 package flotilla;
 
+import flotilla.InterceptedCall.Kind;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 import java.util.stream.Stream;
 
 /**
@@ -16,11 +19,17 @@ public final class Run<O> {
     private final Host host;
     private final String id;
     private final TypeRef<O> output;
+    private final Map<String, String> headers;
 
     Run(Host host, String id, TypeRef<O> output) {
+        this(host, id, output, Headers.NONE);
+    }
+
+    private Run(Host host, String id, TypeRef<O> output, Map<String, String> headers) {
         this.host = host;
         this.id = Objects.requireNonNull(id, "id");
         this.output = output;
+        this.headers = headers;
     }
 
     private String path() {
@@ -34,6 +43,11 @@ public final class Run<O> {
     /** Returns the workflow ID. */
     public String id() {
         return id;
+    }
+
+    /** Returns a handle whose signals and updates also carry these {@linkplain RunContext#headers headers}. */
+    public Run<O> withHeaders(Map<String, String> more) {
+        return new Run<>(host, id, output, Headers.merge(headers, more));
     }
 
     /**
@@ -77,8 +91,9 @@ public final class Run<O> {
     }
 
     private <T> CompletableFuture<Void> signal(Signal<T> signal, T value, Json sender) {
-        return to("POST", "/signals/" + Names.escape(signal.name))
-                .body(sender.with("value", host.values.ofSignal(value, signal, null))).done();
+        Json body = sender.with("value", host.values.ofSignal(value, signal, null));
+        return host.interceptors.request(Kind.SIGNAL, signal.name, id, headers,
+                sent -> to("POST", "/signals/" + Names.escape(signal.name)).body(Headers.addTo(body, sent)).done());
     }
 
     /** Sends an update, and waits for the reply. Fails with {@code REJECTED} if the workflow rejects it. */
@@ -92,21 +107,74 @@ public final class Run<O> {
     }
 
     private <I, R> CompletableFuture<R> send(Update<I, R> update, I input, String updateId) {
+        return post(update, input, updateId, to("POST", update, Request.WAIT).untilDone(), json -> reply(update, json));
+    }
+
+    /**
+     * Sends an update, and completes when it is durable. Fails with {@code REJECTED} if it is rejected by then. A later
+     * rejection, also by the validator, fails {@link UpdateHandle#result}.
+     */
+    public <I, R> CompletableFuture<UpdateHandle<R>> startUpdate(Update<I, R> update, I input) {
+        return begin(update, input, null);
+    }
+
+    /** Starts an update with an idempotency key, which becomes its ID. */
+    public <I, R> CompletableFuture<UpdateHandle<R>> startUpdate(Update<I, R> update, I input, String updateId) {
+        return begin(update, input, Objects.requireNonNull(updateId, "updateId"));
+    }
+
+    private <I, R> CompletableFuture<UpdateHandle<R>> begin(Update<I, R> update, I input, String updateId) {
+        return post(update, input, updateId, to("POST", update, "wait=0s"),
+                json -> getUpdate(update, unlessRejected(json).get("id").asText()));
+    }
+
+    /** Returns a handle of an update that was sent earlier, without a request. */
+    public <R> UpdateHandle<R> getUpdate(Update<?, R> update, String updateId) {
+        String query = "updateId=" + Names.escape(updateId) + "&" + Request.WAIT;
+        return new UpdateHandle<>(updateId, () -> to("GET", update, query).untilDone().send(json -> reply(update, json)));
+    }
+
+    private Request to(String method, Update<?, ?> update, String query) {
+        return to(method, "/updates/" + Names.escape(update.name) + "?" + query);
+    }
+
+    private <I, T> CompletableFuture<T> post(
+            Update<I, ?> update, I input, String updateId, Request request, Function<Json, T> convert) {
         Json body = Json.object("input", host.values.input(input, update.input, update.name), "id", updateId);
-        Request request = to("POST", "/updates/" + Names.escape(update.name) + "?" + Request.WAIT);
-        return request.body(body).untilDone().send(json -> {
-            Json failure = json.get("failure");
-            if (failure.isNull()) return host.values.result(json.get("output"), update.output);
-            throw host.errors.restore(
-                    Json.object("code", "rejected", "message", failure.get("message"), "failure", failure));
-        });
+        return host.interceptors.request(
+                Kind.UPDATE, update.name, id, headers, sent -> request.body(Headers.addTo(body, sent)).send(convert));
+    }
+
+    private <R> R reply(Update<?, R> update, Json response) {
+        return host.values.result(unlessRejected(response).get("output"), update.output);
+    }
+
+    private Json unlessRejected(Json response) {
+        Json failure = response.get("failure");
+        if (failure.isNull()) return response;
+        throw host.errors.restore(Json.object("code", "rejected", "message", failure.get("message"), "failure", failure));
     }
 
     /** Asks an open or finished run. Fails with {@code REJECTED} if the handler throws. */
     public <I, R> CompletableFuture<R> query(Query<I, R> query, I input) {
-        return to("POST", "/queries/" + Names.escape(query.name))
-                .body(Json.object("input", host.values.input(input, query.input, query.name)))
-                .send(json -> host.values.result(json.get("output"), query.output));
+        Request request = to("POST", "/queries/" + Names.escape(query.name))
+                .body(Json.object("input", host.values.input(input, query.input, query.name)));
+        return host.interceptors.request(Kind.QUERY, query.name, id, Headers.NONE,
+                none -> request.send(json -> host.values.result(json.get("output"), query.output)));
+    }
+
+    /**
+     * Returns the last value under a key. It waits for the first one for any length of time; {@code orTimeout} limits
+     * that. Fails with {@code WRONG_STATE} if the run ends without one.
+     */
+    public <T> CompletableFuture<T> checkpoint(String key, Class<T> type) {
+        return checkpoint(key, TypeRef.of(type));
+    }
+
+    /** Returns the last value of a generic type under a key, and waits for the first one. */
+    public <T> CompletableFuture<T> checkpoint(String key, TypeRef<T> type) {
+        return to("GET", "/checkpoints/" + Names.escape(key) + "/latest?" + Request.WAIT).untilDone()
+                .send(json -> host.values.result(json.get("value"), type));
     }
 
     /** Returns the values that the run emits to a stream. Consuming them blocks, until the run has ended. */

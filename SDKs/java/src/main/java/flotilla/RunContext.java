@@ -1,6 +1,7 @@
 package flotilla;
 
 import java.lang.System.Logger;
+import java.time.Instant;
 import java.util.Map;
 import java.util.Optional;
 
@@ -31,6 +32,40 @@ public abstract sealed class RunContext permits WorkflowContext, StepContext {
     /** Returns the run's unique ID. */
     public String runId() {
         return execution.facts.get("runId").asText();
+    }
+
+    /**
+     * Returns the read-only headers of the run's start, sorted by name. In a handler, its steps and a validator, those of
+     * the message take precedence. Children, signals to other runs and the next execution inherit them.
+     */
+    public abstract Map<String, String> headers();
+
+    /** Returns the workflow ID of the run that started this one as its child. */
+    public Optional<String> parentId() {
+        return fact("parentId");
+    }
+
+    /** Returns the time at which this execution's start was recorded, before any delay or queue. */
+    public Instant startedAt() {
+        return time("startedAt").orElseThrow();
+    }
+
+    /** Returns the time at which the run was due, if a schedule started it. A late run has its nominal time. */
+    public Optional<Instant> scheduledAt() {
+        return time("scheduledAt");
+    }
+
+    /** Returns the authenticated caller that started or forked the run. */
+    public Optional<String> startedBy() {
+        return fact("startedBy");
+    }
+
+    private Optional<String> fact(String name) {
+        return Optional.ofNullable(execution.facts.get(name).asText());
+    }
+
+    private Optional<Instant> time(String name) {
+        return fact(name).map(nanoseconds -> Instant.ofEpochSecond(0, Long.parseLong(nanoseconds)));
     }
 
     /** Records a value under a key. Clients can read it and the key's earlier values. */

@@ -6,54 +6,58 @@ import java.util.StringJoiner;
 /** Selects runs. Instances are immutable. A condition replaces an earlier one of its kind and name. */
 public final class RunFilter {
     final Json json;
+    /** A condition whose value was null, or null if there is none. */
+    private final String dropped;
 
-    private RunFilter(Json json) {
+    private RunFilter(Json json, String dropped) {
         this.json = json;
+        this.dropped = dropped;
     }
 
     /** Returns the filter that matches every run. */
     public static RunFilter all() {
-        return new RunFilter(Json.EMPTY);
+        return new RunFilter(Json.EMPTY, null);
     }
 
     /** Matches runs with a status. */
     public RunFilter status(RunStatus status) {
-        return new RunFilter(json.with("status", status));
+        return set("status", status);
     }
 
     /** Matches the runs of a workflow. */
     public RunFilter type(String name) {
-        return new RunFilter(json.with("type", name));
+        return set("type", name);
     }
 
     /** Matches the runs of a workflow version. */
     public RunFilter version(int version) {
-        return new RunFilter(json.with("version", version));
+        return set("version", version);
     }
 
     /** Matches runs that are pinned to a build. */
     public RunFilter build(String name) {
-        return new RunFilter(json.with("build", name));
+        return set("build", name);
     }
 
     /** Matches IDs that begin with a prefix. */
     public RunFilter idPrefix(String prefix) {
-        return new RunFilter(json.with("idPrefix", prefix));
+        return set("idPrefix", prefix);
     }
 
     /** Matches runs that have an attribute with this value. */
     public RunFilter attribute(String name, String value) {
-        return new RunFilter(json.with("attribute", json.get("attribute").with(name, value)));
+        return new RunFilter(
+                json.with("attribute", json.get("attribute").with(name, value)), value == null ? "attribute" : dropped);
     }
 
     /** Matches runs that started at or after a time. */
     public RunFilter startedFrom(Instant time) {
-        return new RunFilter(json.with("startedFrom", time));
+        return set("startedFrom", time);
     }
 
     /** Matches runs that started before a time. */
     public RunFilter startedBefore(Instant time) {
-        return new RunFilter(json.with("startedBefore", time));
+        return set("startedBefore", time);
     }
 
     /** Matches runs that finished at or after a time, which must not be null. */
@@ -96,7 +100,7 @@ public final class RunFilter {
 
     /** Sets whether the runs behind schedules, jobs and bulk operations match. */
     public RunFilter internal(boolean matches) {
-        return new RunFilter(json.with("internal", matches ? 1 : 0));
+        return set("internal", matches ? 1 : 0);
     }
 
     String query() {
@@ -111,8 +115,18 @@ public final class RunFilter {
         return query.toString();
     }
 
+    /** A list takes null for no condition. A bulk operation would then change more runs than intended. */
+    String strictQuery() {
+        Check.that(dropped == null, "the value of " + dropped + " is null");
+        return query();
+    }
+
+    private RunFilter set(String parameter, Object value) {
+        return new RunFilter(json.with(parameter, value), value == null ? parameter : dropped);
+    }
+
     private RunFilter with(String parameter, Object value) {
-        return new RunFilter(json.with(parameter, required(parameter, value)));
+        return set(parameter, required(parameter, value));
     }
 
     private RunFilter withAttribute(String parameter, String name, String value) {

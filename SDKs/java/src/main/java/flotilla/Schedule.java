@@ -38,6 +38,7 @@ public final class Schedule {
 
     /** Sets the attributes, queue and timeout of the runs. */
     public Schedule start(StartOptions options) {
+        Check.that(Headers.of(options.json).isEmpty(), "the runs of a schedule cannot have headers; use their input");
         return new Schedule(json.with("options", options.json.members().get("options"))
                 .with("attributes", options.json.members().get("attributes")));
     }

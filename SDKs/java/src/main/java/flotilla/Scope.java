@@ -14,6 +14,7 @@ final class Scope {
     /** The call that its code waits for, or 0. */
     int awaitedCall;
     boolean isAbandoned;
+    boolean isHandler;
     /** Whether it encloses a call of continueAsNew, so that its further calls are cleanup. */
     boolean isContinuing;
 

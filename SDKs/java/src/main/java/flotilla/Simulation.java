@@ -47,6 +47,7 @@ public final class Simulation extends Client {
         super(Host.open("simulation", builder));
         seed = builder.seed;
         replayer.definitions.addAll(builder.definitions);
+        replayer.interceptors.addAll(builder.interceptors);
         replayer.codec = builder.codec;
     }
 

@@ -1,6 +1,7 @@
 package flotilla;
 
 import java.time.Duration;
+import java.util.Collections;
 
 /** How and when a run starts. Instances are immutable. */
 public final class StartOptions {
@@ -18,6 +19,11 @@ public final class StartOptions {
     /** Adds a searchable attribute. */
     public StartOptions attribute(String name, String value) {
         return new StartOptions(json.with("attributes", json.get("attributes").with(name, value)));
+    }
+
+    /** Adds a {@linkplain RunContext#headers header}, which the run's steps, children and signals inherit. */
+    public StartOptions header(String name, String value) {
+        return new StartOptions(Headers.addTo(json, Collections.singletonMap(name, value)));
     }
 
     /** Starts the run through a workflow queue, whose limits decide when it begins. */

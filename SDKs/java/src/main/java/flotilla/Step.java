@@ -35,13 +35,18 @@ record Step(String name, StepFunction<?> function, Retry retry, boolean isAtMost
         work.start(execution.stepThreads, () -> work.run(
                 () -> {
                     Thread.currentThread().setContextClassLoader(execution.loader);
-                    Values values = execution.host.values;
-                    values.warnOf(type, "the result of step", name);
-                    Values.Result result = values.ofStep(function.run(new StepContext(execution, work)), type, name);
-                    if (!result.isExact()) work.resultFlags = Wire.FLAG_INEXACT;
-                    return result.json();
+                    var context = new StepContext(execution, work);
+                    Interceptors interceptors = execution.host.interceptors;
+                    return interceptors.isEmpty() ? run(context, work) : interceptors.around(
+                            InterceptedCall.Kind.STEP, name, execution, context.headers(), () -> run(context, work));
                 },
-                retry == null ? error -> true : retry.isRetryable,
-                "step '" + name + "' of workflow '" + execution.workflowId + "'"));
+                retry, "step '" + name + "' of workflow '" + execution.workflowId + "'"));
+    }
+
+    private byte[] run(StepContext context, Work work) throws Exception {
+        context.values.warnOf(type, "the result of step", name);
+        Values.Result result = context.values.ofStep(function.run(context), type, name);
+        if (!result.isExact()) work.resultFlags = Wire.FLAG_INEXACT;
+        return result.json();
     }
 }

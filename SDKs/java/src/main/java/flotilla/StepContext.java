@@ -1,6 +1,7 @@
 package flotilla;
 
 import java.lang.System.Logger;
+import java.util.Map;
 import java.util.Optional;
 
 /** The current attempt of a step. Any thread may use it until the attempt ends. */
@@ -41,6 +42,11 @@ public final class StepContext extends RunContext {
     @Override
     public Logger logger() {
         return new RunLogger(Log.WORKFLOWS, workflowId(), () -> false);
+    }
+
+    @Override
+    public Map<String, String> headers() {
+        return Headers.of(facts);
     }
 
     /** Returns a key that all attempts of this step share. Send it along, so that receivers can drop duplicates. */

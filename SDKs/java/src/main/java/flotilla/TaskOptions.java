@@ -22,6 +22,7 @@ public final class TaskOptions {
 
     /** Sets the attempts and the backoff. The worker decides which errors are retryable. */
     public TaskOptions retry(Retry retry) {
+        Check.that(retry.chosenDelay == null, "retryAfter cannot see the errors of a task, which runs in a worker");
         return new TaskOptions(json.with("retry", retry.json));
     }
 

@@ -44,11 +44,14 @@ final class Wire {
     static final int CONDITION = 44;
     static final int CONTINUE_AS_NEW = 45;
     static final int FIX_INPUT = 46;
+    static final int CANCEL_CHILD = 47;
+    static final int AWAIT_HANDLERS = 48;
     static final int BRANCH = 50;
     static final int TIMEOUT = 51;
     static final int SHIELD = 52;
     static final int COMPENSATING = 53;
     static final int MAP = 54;
+    static final int HANDLE = 55;
     static final int HEARTBEAT = 60;
     static final int STORE = 61;
     static final int LOAD = 62;
@@ -93,6 +96,8 @@ final class Wire {
     static final int FLAG_INEXACT = 1024;
     static final int FLAG_UNSTARTED = 2048;
     static final int FLAG_ABANDONED = 4096;
+    static final int FLAG_VALIDATE = 8192;
+    static final int FLAG_LONG_HISTORY = 16384;
 
     private Wire() {}
 }

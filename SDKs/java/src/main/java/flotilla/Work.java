@@ -1,12 +1,12 @@
 package flotilla;
 
+import java.time.Duration;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.ReentrantLock;
-import java.util.function.Predicate;
 
 /** An attempt, a query, an object's method or a service's instance. It is answered once, or twice if it is abandoned. */
 final class Work {
@@ -55,11 +55,11 @@ final class Work {
     }
 
     void run(Callable<byte[]> code) {
-        run(code, error -> true, frame.name);
+        run(code, null, frame.name);
     }
 
-    /** Runs the user's code on this thread, and sends its outcome. */
-    void run(Callable<byte[]> code, Predicate<Throwable> isRetryable, Object description) {
+    /** Runs the user's code on this thread, and sends its outcome. The policy may be null. */
+    void run(Callable<byte[]> code, Retry retry, Object description) {
         Frame outcome;
         try {
             attach(Thread.currentThread());
@@ -72,7 +72,7 @@ final class Work {
         } catch (Throwable thrown) {
             boolean wasInterrupted = Thread.currentThread().isInterrupted();
             attach(null);
-            outcome = failure(Errors.unwrap(thrown), wasInterrupted, isRetryable, description);
+            outcome = failure(Errors.unwrap(thrown), wasInterrupted, retry, description);
             // A retry predicate cannot know the exceptions that an exit causes, and the library records permanent ones.
             if (frame.kind == Wire.ATTEMPT && !isAtMostOnce && host.awaitStopIfExiting(this, thrown)) outcome.flags = 0;
         }
@@ -80,16 +80,25 @@ final class Work {
         answer(outcome);
     }
 
-    private Frame failure(Throwable error, boolean wasInterrupted, Predicate<Throwable> isRetryable, Object what) {
+    private Frame failure(Throwable error, boolean wasInterrupted, Retry retry, Object what) {
         if (isAborted && (wasInterrupted || Errors.isInterruption(error))) return failure(Errors.BRANCH_CANCELLED);
         Log.failure(what + " failed", error);
         boolean isPermanent = true;
         try {
-            isPermanent = error instanceof Values.Unencodable || (isAtMostOnce || !host.isClosing()) && !isRetryable.test(error);
+            isPermanent = error instanceof Values.Unencodable
+                    || retry != null && (isAtMostOnce || !host.isClosing()) && !retry.isRetryable.test(error);
         } catch (Throwable e) {
             Log.failure("the retry predicate of " + what + " failed, so the step is not retried", e);
         }
-        return failure(host.errors.ofWork(error)).flags(isPermanent ? Wire.FLAG_PERMANENT : 0);
+        Frame failure = failure(host.errors.ofWork(error));
+        if (isPermanent) return failure.flags(Wire.FLAG_PERMANENT);
+        try {
+            Duration delay = retry == null || retry.chosenDelay == null ? null : retry.chosenDelay.apply(error);
+            if (delay != null) failure.options("retryAfter", delay);
+        } catch (Throwable e) {
+            Log.failure("the retryAfter function of " + what + " failed, so the usual backoff applies", e);
+        }
+        return failure;
     }
 
     private static Frame failure(Json error) {

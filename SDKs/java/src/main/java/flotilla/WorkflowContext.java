@@ -61,6 +61,19 @@ public final class WorkflowContext extends RunContext {
         return new RunLogger(target, workflowId(), () -> execution.isReplaying || execution.isOver);
     }
 
+    @Override
+    public Map<String, String> headers() {
+        return execution.headersOfCaller();
+    }
+
+    /**
+     * Returns whether the history is so long that the function should {@linkplain #continueAsNew continue as new}. A
+     * replay sees it change at the same point, and a condition can wait for it.
+     */
+    public boolean shouldContinueAsNew() {
+        return execution.isHistoryLong;
+    }
+
     /** Returns the number of this execution, which {@link #continueAsNew} increases. */
     public long executionNumber() {
         return execution.facts.get("execution").asLong();
@@ -99,6 +112,9 @@ public final class WorkflowContext extends RunContext {
     public <T> T step(String name, TypeRef<T> type, StepOptions options, StepFunction<? extends T> code) {
         Objects.requireNonNull(code, "code");
         Fiber fiber = execution.fiber();
+        if (execution.handlers != null && execution.handlers.haveCancelled(fiber) && Cleanup.isRunning()) {
+            return shielded(() -> step(name, type, options, code));
+        }
         Step step = new Step(name, code, options.retry, options.isAtMostOnce, type);
         boolean hadHeard = fiber.hasHeard;
         Frame reply = step.call(fiber, options);
@@ -216,7 +232,8 @@ public final class WorkflowContext extends RunContext {
     }
 
     /**
-     * Starts the function again with a new input and an empty history. Any branch may call it, and it never returns.
+     * Starts the function again with a new input and an empty history. It never returns. Any branch may call it, except
+     * in a handler.
      *
      * <p>An {@code Error} unwinds the calling branch and those that forked it. The steps in their {@code finally}
      * blocks run, and the undo steps around the call are dropped. Other branches are cancelled as at a return, with
@@ -260,6 +277,65 @@ public final class WorkflowContext extends RunContext {
         Frame call = new Frame(Wire.RECEIVE_UPDATE, update.name).options("type", update.input.toString());
         Frame reply = execution.fiber().receive(call, update.input, update.input.type() == Void.class);
         return new UpdateRequest<>(this, update, reply, decode(reply.payload, update.input, "update", update.name));
+    }
+
+    /**
+     * Runs a branch for each signal of a kind, from now until the function ends. It does not wait.
+     *
+     * <p>Handlers start in the order of their messages, and take turns like other branches. Those that still run when the
+     * function ends are cancelled, so call {@link #awaitHandlers} first. An exception cancels the function, and fails
+     * the run.
+     *
+     * @throws FlotillaException with {@code DUPLICATE_STEP} if the signal has a handler already
+     */
+    public <T> void handle(Signal<T> signal, MessageAction<? super T> handler) {
+        Objects.requireNonNull(handler, "handler");
+        handlers().add(false, signal.name, signal.value, null, value -> {
+            handler.run(value);
+            return Frame.EMPTY;
+        });
+    }
+
+    /**
+     * Runs a branch for each update of a kind, as for {@linkplain #handle(Signal, MessageAction) a signal}. The sender
+     * gets the result, or {@code REJECTED} with the exception. The run continues in both cases.
+     */
+    public <I, O> void handle(Update<I, O> update, Part<? super I, ? extends O> handler) {
+        handleUpdate(update, null, handler);
+    }
+
+    /**
+     * Handles the updates that a validator accepts. The validator throws to reject one. It must only read the function's
+     * variables, because it can run twice for an update, and does not run in a replay.
+     */
+    public <I, O> void handle(Update<I, O> update, MessageAction<? super I> validator, Part<? super I, ? extends O> handler) {
+        handleUpdate(update, Objects.requireNonNull(validator, "validator"), handler);
+    }
+
+    private <I, O> void handleUpdate(
+            Update<I, O> update, MessageAction<? super I> validator, Part<? super I, ? extends O> handler) {
+        Objects.requireNonNull(handler, "handler");
+        handlers().add(
+                true, update.name, update.input, validator, input -> encode(handler.run(input), update.output, update.name));
+    }
+
+    private Handlers handlers() {
+        execution.fiber();
+        if (execution.handlers == null) execution.handlers = new Handlers(execution);
+        return execution.handlers;
+    }
+
+    /** Waits until no handler is running. Call it before you return or continue as new. A handler must not call it. */
+    public void awaitHandlers() {
+        call(new Frame(Wire.AWAIT_HANDLERS));
+    }
+
+    /**
+     * Starts no further handler in this execution, and waits for those that are running. After {@link #continueAsNew},
+     * the next execution gets the remaining messages.
+     */
+    public void stopAndAwaitHandlers() {
+        call(new Frame(Wire.AWAIT_HANDLERS).options("stop", true));
     }
 
     /** Answers a query from now on. The handler runs while the function waits, and must only read its variables. */
@@ -318,15 +394,22 @@ public final class WorkflowContext extends RunContext {
 
     /** Starts a child workflow with options. */
     public <I, O> Child<O> child(Workflow<I, O> workflow, I input, ChildOptions options) {
-        Frame call = new Frame(Wire.CHILD, workflow.name()).options(options.json.with("version", workflow.version()));
-        call.payload(encode(input, workflow.input, workflow.name()));
-        return new Child<>(this, workflow.output, execution.fiber().call(call));
+        Frame call = new Frame(Wire.CHILD, workflow.name()).payload(encode(input, workflow.input, workflow.name()));
+        return new Child<>(this, workflow.output, execution.host.interceptors.call(InterceptedCall.Kind.CHILD, workflowId(),
+                execution.fiber(), call, options.json.with("version", workflow.version())));
     }
 
     /** Sends a signal to another run, exactly once. */
     public <T> void signal(String workflowId, Signal<T> signal, T value) {
-        call(new Frame(Wire.SIGNAL, signal.name).options("id", workflowId)
-                .payload(values.ofSignal(value, signal, execution.fiber()).bytes()));
+        signal(workflowId, signal, value, Headers.NONE);
+    }
+
+    /** Sends a signal with further {@linkplain #headers headers}. */
+    public <T> void signal(String workflowId, Signal<T> signal, T value, Map<String, String> headers) {
+        Fiber fiber = execution.fiber();
+        Frame call = new Frame(Wire.SIGNAL, signal.name).payload(values.ofSignal(value, signal, fiber).bytes());
+        execution.host.interceptors.call(
+                InterceptedCall.Kind.SIGNAL, workflowId, fiber, call, Headers.addTo(Json.object("id", workflowId), headers));
     }
 
     /** Calls a method of a durable object, exactly once. If the method throws, the code is {@code REJECTED}. */

@@ -1,0 +1,182 @@
+package flotilla;
+
+import java.util.ArrayDeque;
+import java.util.HashMap;
+import java.util.LinkedHashSet;
+import java.util.Map;
+import java.util.Set;
+
+/**
+ * The signal and update handlers of an execution. Only the holder of its baton uses them.
+ *
+ * <p>Each handler has one HANDLE call that waits for a message, and one for each message that it is working on. A
+ * waiting call holds no thread.
+ */
+final class Handlers {
+    /** The first exception of a signal's handler. It fails the run. */
+    Throwable failure;
+
+    private final Execution execution;
+    private final Scope root;
+    private final Map<String, Handler<?>> signals = new HashMap<>();
+    private final Map<String, Handler<?>> updates = new HashMap<>();
+    /** The calls that wait or run a handler. Cancelling one whose handler has ended could lose its answer. */
+    private final Set<Integer> cancellable = new LinkedHashSet<>();
+    /** The branches whose handlers have yet to start, in the order of their messages. */
+    private final ArrayDeque<Fiber> starting = new ArrayDeque<>();
+    private int openCalls;
+    private boolean isClosed;
+
+    Handlers(Execution execution) {
+        this.execution = execution;
+        root = execution.scopes.get(0);
+    }
+
+    /** Registers a handler. Its code returns the encoded answer. */
+    <T> void add(boolean isUpdate, String name, TypeRef<T> type, MessageAction<? super T> validator, Part<T, byte[]> code) {
+        var handler = new Handler<>(isUpdate, name, type, validator, code);
+        if ((isUpdate ? updates : signals).putIfAbsent(name, handler) != null) {
+            throw new FlotillaException(ErrorCode.DUPLICATE_STEP, handler + " has a handler already");
+        }
+        handler.listen();
+    }
+
+    /** Returns the verdict for a CHECK or a QUERY with the flag VALIDATE. */
+    byte[] validate(Frame request) {
+        return updates.get(request.name).verdict(request).bytes();
+    }
+
+    /** Returns whether this is the function's own branch, and the failure of a handler has cancelled its scope. */
+    boolean haveCancelled(Fiber fiber) {
+        return fiber == root.fiber && root.isAbandoned && fiber.scope.isAbandoned;
+    }
+
+    /** Cancels all handlers at the end of the function, and waits for their cleanup. */
+    void close() {
+        isClosed = true;
+        for (int call : cancellable) execution.send(new Frame(Wire.CANCEL).call(call));
+        while (openCalls > 0) root.fiber.suspend();
+    }
+
+    /** Unwraps a cancellation that a handler has wrapped, because it must not fail the run. */
+    private static Throwable cancellationIn(Throwable error, Fiber fiber) {
+        return Errors.chain(error).stream().filter(link -> link instanceof RunCancelledException && fiber.hasHeard
+                || link instanceof Errors.BranchCancelled && fiber.scope.isAbandoned).findFirst().orElse(null);
+    }
+
+    private final class Handler<T> {
+        private final boolean isUpdate;
+        private final String name;
+        private final TypeRef<T> type;
+        private final MessageAction<? super T> validator;
+        private final Part<T, byte[]> code;
+        /** The call that waits for the next message, or 0. */
+        private int waiting;
+        /** Whether a waiting call has received the run's cancellation. */
+        private boolean hasHeard;
+
+        Handler(boolean isUpdate, String name, TypeRef<T> type, MessageAction<? super T> validator, Part<T, byte[]> code) {
+            this.isUpdate = isUpdate;
+            this.name = name;
+            this.type = type;
+            this.validator = validator;
+            this.code = code;
+        }
+
+        void listen() {
+            waiting = 0;
+            if (isClosed || root.isAbandoned) return;
+            Frame call = new Frame(Wire.HANDLE, name).flags(hasHeard ? Wire.FLAG_HEARD : 0)
+                    .options("update", isUpdate, "type", type.toString(), "validates", validator != null);
+            waiting = execution.call(call, this::receive);
+            cancellable.add(waiting);
+            openCalls++;
+        }
+
+        private void receive(Frame event) {
+            switch (event.kind) {
+                case Wire.CHECK -> new Fiber(execution, root, false, fiber -> check(fiber, event)).wake();
+                case Wire.ENTER -> {
+                    listen();
+                    execution.scopes.get(event.call).isHandler = true;
+                    new Fiber(execution, root, false, fiber -> {
+                        fiber.headers = Headers.of(event);
+                        fiber.runScope(event.call, () -> run(fiber, event.payload));
+                        cancellable.remove(event.call);
+                    }).wake();
+                }
+                default -> end(event);
+            }
+        }
+
+        private void end(Frame reply) {
+            cancellable.remove(reply.call);
+            if (--openCalls == 0 && isClosed) root.fiber.wake();
+            if (reply.call != waiting) return;
+            if (ErrorCode.CANCELLED.wireName().equals(Json.wrap(reply.payload).get("code").asText())) {
+                hasHeard = true;
+                listen();
+            }
+        }
+
+        private void check(Fiber fiber, Frame check) {
+            if (check.has(Wire.FLAG_VALIDATE)) {
+                execution.send(new Frame(Wire.CHECKED).call(check.call).payload(validate(check)));
+            } else {
+                fiber.checkType(check, type, allowsNull());
+            }
+        }
+
+        private boolean allowsNull() {
+            return type.type() == Void.class;
+        }
+
+        Json verdict(Frame request) {
+            T input;
+            try {
+                input = execution.host.values.decode(request.payload, type, ErrorCode.UNDECODABLE_INPUT);
+            } catch (FlotillaException e) {
+                // The check of its type rejects it, with the reason.
+                return Json.NULL;
+            }
+            if (input == null && !allowsNull()) return Json.NULL;
+            Throwable refusal = execution.read(Headers.of(request),
+                    () -> Outcome.of(Scopes.callable(() -> validator.run(input))).error());
+            return refusal == null ? Json.NULL : execution.host.errors.ofWork(refusal);
+        }
+
+        private byte[] run(Fiber fiber, byte[] message) throws Exception {
+            try {
+                T input = decodeInOrder(fiber, message);
+                return execution.host.interceptors.around(
+                        InterceptedCall.Kind.HANDLER, name, execution, fiber.headers, () -> code.run(input));
+            } catch (Throwable e) {
+                Throwable cancellation = cancellationIn(e, fiber);
+                if (cancellation != null) throw Errors.rethrow(cancellation);
+                if (execution.isOver || e instanceof Errors.BranchCancelled) throw e;
+                if (!isUpdate && failure == null) failure = e;
+                if (!execution.isReplaying && (!isUpdate || fiber.isBug(e))) {
+                    Log.failure("the handler of " + this + " in workflow '" + execution.workflowId + "' failed", e);
+                }
+                throw e;
+            }
+        }
+
+        /** Decoding may wait for a record of the message's defaults, and later messages must not overtake it. */
+        private T decodeInOrder(Fiber fiber, byte[] message) {
+            starting.add(fiber);
+            Outcome<T> input =
+                    Outcome.of(() -> Input.decodeReceived(fiber, message, type, isUpdate ? "update" : "message", name));
+            fiber.checkLive();
+            while (starting.peek() != fiber) fiber.suspend();
+            starting.remove();
+            if (!starting.isEmpty()) starting.peek().wake();
+            return input.get();
+        }
+
+        @Override
+        public String toString() {
+            return (isUpdate ? "update '" : "signal '") + name + "'";
+        }
+    }
+}
