@@ -11,12 +11,15 @@ debian_jars() {
 }
 
 jackson=$(debian_jars jackson-{core,databind,annotations})
+# The tests of SQL steps need the driver.
 junit=$(debian_jars junit-jupiter-{api,engine} junit-platform-{commons,engine,launcher,console,reporting} \
-    opentest4j opentest4j-reporting-{events,schema} apiguardian-api picocli)
+    opentest4j opentest4j-reporting-{events,schema} apiguardian-api picocli postgresql)
 # These make a short-lived JVM start sooner.
 quick=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto)
 
-setup_java() { "$root/scripts/setup" default-jdk-headless libjackson2-databind-java junit5 gcc; }
+setup_java() {
+    "$root/scripts/setup" default-jdk-headless libjackson2-databind-java junit5 gcc postgresql libpostgresql-jdbc-java
+}
 
 # Usage: compile OUTPUT CLASS_PATH SOURCE_FOLDER...
 compile() {
