@@ -19,7 +19,6 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -347,9 +346,13 @@ class HandlersTest {
     }
 
     @Test
-    void thousandsOfMessagesNestNothingAndSurviveTheSuggestedContinuation() {
-        int count = 2_100;
+    void handlersDoNotNestAndLoseNoMessageAtTheSuggestedContinuation() {
+        int count = 100;
         var workflow = Workflow.of("many", 1, Integer.class, String.class, (carried, w) -> {
+            // Cancelled waits are the cheapest calls that count towards a long history.
+            w.withTimeout(MOMENT, () -> {
+                for (int i = 0; carried == 0 && i < 1_950; i++) caught(() -> w.receive(WORD));
+            });
             var total = new AtomicInteger(carried);
             w.handle(NUMBER, value -> {
                 assertEquals(0, w.execution.fiber().scope.outer.number);
@@ -361,11 +364,7 @@ class HandlersTest {
         });
         try (Node node = node(workflow).open()) {
             Run<String> run = get(node.start(workflow, "many", 0));
-            for (int number = 1; number <= count / 100; number++) {
-                List<CompletableFuture<Void>> batch = new ArrayList<>();
-                for (int sender = 0; sender < 100; sender++) batch.add(run.signal(NUMBER, 1, "s" + sender, number));
-                batch.forEach(Fixtures::get);
-            }
+            for (int i = 0; i < count; i++) get(run.signal(NUMBER, 1));
             assertEquals(count + " in 2", get(run.result()));
         }
     }
