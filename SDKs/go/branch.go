@@ -43,6 +43,11 @@ type scope struct {
 	joins bool
 	// waiter waits for a future, which the library cannot interrupt.
 	waiter *branch
+	// origin has the headers that its calls inherit.
+	origin *wire.Frame
+	// isHandler says that its output and its error leave the function.
+	isHandler bool
+	output    []byte
 }
 
 // call is a frame that waits for its reply.
@@ -58,6 +63,8 @@ type call struct {
 	check  func(payload []byte)
 	reply  wire.Frame
 	isDone bool
+	// listener is set while a HANDLE call waits for its message.
+	listener *listener
 }
 
 // spawn schedules a new branch.
@@ -148,9 +155,9 @@ func (w *Context) callerOf(step string) (*branch, error) {
 	if e.isOver.Load() {
 		return nil, newError(ErrContextEnded, "the Context was used after its execution had ended")
 	}
-	return nil, newError(ErrWrongState, "a workflow call was made from a plain goroutine, a step, a query handler or "+
-		"a condition, where it cannot be replayed in order; make it in the workflow function, and start concurrent "+
-		"branches with flotilla.Go instead of the go statement")
+	return nil, newError(ErrWrongState, "a workflow call was made from a plain goroutine, a step, a query handler, "+
+		"a validator or a condition, where it cannot be replayed in order; make it in the workflow function, and "+
+		"start concurrent branches with flotilla.Go instead of the go statement")
 }
 
 // start makes a call without waiting for its reply.
@@ -268,7 +275,7 @@ func (e *execution) exit(s *scope, output []byte, err error) {
 	}
 	if err != nil {
 		r := e.session.report(err, true)
-		if f.Scope, f.Flags = e.origin(err); s.number == 0 {
+		if f.Scope, f.Flags = e.origin(err); s.number == 0 || s.isHandler {
 			r, f.Flags = e.ending(err, r, f.Flags)
 			if call := e.originOfCause(err); call != 0 {
 				f.Scope, f.Flags = call, 0

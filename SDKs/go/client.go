@@ -83,17 +83,21 @@ func (c *Client) command(ctx context.Context, method, target string, body object
 	return err
 }
 
-// conclusion is the end of a run, an update or an object call.
+// conclusion is the end of a run, an update or an object call, or the Value of a checkpoint.
 type conclusion struct {
 	ID, Status, Reason string
-	Output             json.RawMessage
+	Output, Value      json.RawMessage
 	Failure            *Failure
 }
 
 // await repeats a request for as long as the answer is 202.
 func (c *Client) await(ctx context.Context, method, target string, o *options) (result conclusion, err error) {
+	separator := "?"
+	if strings.Contains(target, "?") {
+		separator = "&"
+	}
 	for {
-		reply, err := c.send(ctx, method, target+"?wait="+longPoll, o)
+		reply, err := c.send(ctx, method, target+separator+"wait="+longPoll, o)
 		if err != nil {
 			return result, err
 		}
@@ -107,7 +111,7 @@ func (c *Client) await(ctx context.Context, method, target string, o *options) (
 	}
 }
 
-// sendAndWait sends an update or an object call.
+// sendAndWait sends an object call.
 func (c *Client) sendAndWait(ctx context.Context, target string, input json.Marshaler, opts []Option) (conclusion, error) {
 	o, err := collect("this request", "ID", opts)
 	if err != nil {

@@ -19,9 +19,9 @@ type Run[O any] struct {
 // Start starts a run, and returns when the start is durable. An empty ID gets a random one. If a run with this ID and
 // input exists, Start returns it; with another input, it fails with ErrConflict.
 //
-// Options: StartOptions, DebounceMax, WithAttributes, Traceparent, Signal.With.
+// Options: StartOptions, DebounceMax, WithAttributes, WithHeaders, Traceparent, Signal.With.
 func (wf *Workflow[I, O]) Start(ctx context.Context, c Caller, id string, input I, opts ...Option) (*Run[O], error) {
-	o, err := collect("Start", "StartOptions, DebounceMax, WithAttributes, Traceparent, Signal.With", opts)
+	o, err := collect("Start", "StartOptions, DebounceMax, WithAttributes, WithHeaders, Traceparent, Signal.With", opts)
 	if err != nil {
 		return nil, err
 	}
@@ -32,12 +32,14 @@ func (wf *Workflow[I, O]) Start(ctx context.Context, c Caller, id string, input 
 	if o.signal != nil {
 		o.set("signal", o.signal(c))
 	}
-	reply, err := c.client().send(ctx, "POST", path("workflows"), &o)
-	if err != nil {
-		return nil, err
-	}
-	started, err := decodeAs[struct{ ID string }](reply.Payload, ErrUnexpectedAnswer, "the response")
-	return &Run[O]{started.ID, reply.Scope == 201, c.client()}, err
+	return outgoing(ctx, c, CallStart, wf.name, id, &o, func(ctx context.Context) (*Run[O], error) {
+		reply, err := c.client().send(ctx, "POST", path("workflows"), &o)
+		if err != nil {
+			return nil, err
+		}
+		started, err := decodeAs[struct{ ID string }](reply.Payload, ErrUnexpectedAnswer, "the response")
+		return &Run[O]{started.ID, reply.Scope == 201, c.client()}, err
+	})
 }
 
 // Run is Start followed by Result.
@@ -265,6 +267,16 @@ func (c *Client) History(ctx context.Context, id string) ([]Event, error) {
 func (c *Client) ExportHistory(ctx context.Context, id string) (history []byte, err error) {
 	err = c.Request(ctx, "GET", "/host/history"+strings.TrimPrefix(path(id), "/v1"), nil, &history)
 	return history, err
+}
+
+// AwaitCheckpoint returns the last value that a run has recorded under a key, and waits for the first one until ctx
+// ends. It fails with ErrWrongState if the run finishes without one.
+func AwaitCheckpoint[T any](ctx context.Context, c Caller, id, key string) (value T, err error) {
+	latest, err := c.client().await(ctx, "GET", runPath(id, "checkpoints", key, "latest"), &options{})
+	if err != nil {
+		return value, err
+	}
+	return decodeAs[T](latest.Value, ErrUndecodableResult, "checkpoint '"+key+"'")
 }
 
 // CheckpointRecord is one value that a run has recorded under a key.

@@ -12,7 +12,11 @@ import (
 // When the run is evicted, moves to another node or is terminated, a waiting call does not return. It ends its
 // goroutine with runtime.Goexit. Deferred functions then run, but their workflow calls have no effect. At a return or
 // a ContinueAsNew, deferred calls work. Put them into a Shield, so that a cancellation cannot skip them.
-type Context struct{ execution *execution }
+type Context struct {
+	execution *execution
+	// origin is the frame that has the headers: that of the start, or of the message of a handler or a validator.
+	origin *wire.Frame
+}
 
 // WorkflowID returns the ID that the run was started with.
 func (w *Context) WorkflowID() string { return w.execution.identity().WorkflowID }

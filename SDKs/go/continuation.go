@@ -8,7 +8,7 @@ import (
 )
 
 // ContinueAsNew replaces the run with one that has the same ID, the given input and an empty history. Unreceived
-// messages carry over. It returns only if it fails, and any branch may call it.
+// messages carry over. It returns only if it fails, and any branch outside a handler may call it.
 //
 // The calling branch ends with runtime.Goexit, so its deferred steps run. The undo steps of the sagas around the call
 // are dropped. The other branches then end as they do when the function returns: they are cancelled, and their undo
@@ -76,8 +76,8 @@ type continuation struct {
 	rootCall *call
 }
 
-// failuresMax is how many failed calls end a branch after ContinueAsNew. A loop that ignores its errors would otherwise
-// hold up the next execution forever.
+// failuresMax is how many failed calls end a branch after ContinueAsNew or the failure of a signal's handler. A loop that
+// ignores its errors would otherwise hold up the run forever.
 const failuresMax = 100
 
 // leave ends the branch's goroutine. Unlike at the end of an execution, its deferred functions can make calls.
@@ -98,7 +98,7 @@ func (b *branch) endRoot() {
 	c.interruptsRoot, c.hasRootEnded = false, true
 }
 
-// leaveIfInterrupted does for the root what a cancelled scope does for other branches. The library cannot cancel scope
+// leaveIfInterrupted does for the root what a cancelled scope does for other branches. No frame cancels scope
 // 0, where a function that ignored an error would continue to its next step.
 func (b *branch) leaveIfInterrupted() {
 	if b.execution.continuation.interruptsRoot && b.scope.number == 0 {
@@ -108,7 +108,7 @@ func (b *branch) leaveIfInterrupted() {
 
 // noteFailure is called before a branch gets the error of a call.
 func (b *branch) noteFailure() {
-	if !b.execution.continuation.isAnnounced {
+	if !b.execution.continuation.isAnnounced && !b.execution.isAbandoned {
 		return
 	}
 	b.leaveIfInterrupted()

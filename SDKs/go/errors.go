@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"strings"
 	"sync/atomic"
+	"time"
 )
 
 // Error is an error of Flotilla, or a recorded error of your code.
@@ -128,6 +129,23 @@ func Permanent(err error) error {
 type permanentError struct{ error }
 
 func (e *permanentError) Unwrap() error { return e.error }
+
+// RetryAfter makes the error of a step choose the delay before the next attempt, as from a Retry-After header. Neither
+// MaxDelay nor Jitter applies to it, and a negative delay counts as zero. The step's policy still decides whether there
+// is a next attempt. It returns nil for nil.
+func RetryAfter(err error, delay time.Duration) error {
+	if err == nil {
+		return nil
+	}
+	return &delayedError{err, delay}
+}
+
+type delayedError struct {
+	error
+	delay time.Duration
+}
+
+func (e *delayedError) Unwrap() error { return e.error }
 
 func isNilPointer(err error) bool {
 	v := reflect.ValueOf(err)
@@ -269,7 +287,7 @@ func report(err error, mayBeCancelled bool) (r errorReport) {
 			r.Type = panicType
 			r.Value, r.warnings = err.record()
 			return true
-		case *permanentError:
+		case *permanentError, *delayedError:
 			return false
 		}
 		if mayBeCancelled && isSame(err, context.Canceled) {

@@ -24,8 +24,8 @@ type execution struct {
 	parsed        identity
 
 	// holder is the goroutine that may make workflow calls, or 0.
-	holder              atomic.Uintptr
-	isOver, isReplaying atomic.Bool
+	holder                      atomic.Uintptr
+	isOver, isReplaying, isLong atomic.Bool
 	// passes counts the moves of the baton. The supervisor alone uses the two fields after it.
 	passes                  atomic.Uint64
 	seenPasses, blockedPass uint64
@@ -59,12 +59,15 @@ type execution struct {
 	panicked     []*future
 	conditions   []*condition
 	handlers     map[string]func([]byte) ([]byte, error)
+	listeners    []*listener
 	continuation continuation
 	cleanup      cleanup
 	// probe is nil, except in a replay that looks for deferred calls.
 	probe *probe
 	// hasHeard says that a branch has been given the run's cancellation.
 	hasHeard bool
+	// hasReturned says that the function has ended, and isAbandoned that the error of a handler has cancelled it.
+	hasReturned, isAbandoned bool
 	// origins holds the call that returned each error.
 	origins map[error]uint32
 	// decoded counts the values that may have had defaults, by label.
@@ -79,6 +82,10 @@ type identity struct {
 	// Patches says whether each recorded patch is answered at once, and IsUpgraded whether the others are.
 	Patches    map[string]bool
 	IsUpgraded bool
+
+	StartedAt, ScheduledAt int64
+	ParentID, StartedBy    string
+	IsDryRun               bool
 }
 
 func newExecution(s *session, begin wire.Frame) *execution {
@@ -87,7 +94,7 @@ func newExecution(s *session, begin wire.Frame) *execution {
 		steps: map[uint32]step{}, runCancelled: make(chan struct{}), branches: map[*branch]struct{}{},
 		calls: map[uint32]*call{}, scopes: map[uint32]*scope{}, futures: map[*future]struct{}{},
 	}
-	e.context.execution = e
+	e.context = Context{execution: e, origin: &e.begin}
 	s.running.Add(1)
 	return e
 }
@@ -208,34 +215,47 @@ func (e *execution) takeInput() bool {
 func (e *execution) apply(f wire.Frame) {
 	switch f.Kind {
 	case wire.Begin:
-		e.spawn(&scope{}, false, runRoot)
+		e.scopes[0] = &scope{origin: &e.begin}
+		e.spawn(e.scopes[0], false, runRoot)
 	case wire.Turn:
 		e.isInTurn = true
 		if e.atPatch != nil {
 			e.runnable, e.atPatch = append(e.atPatch, e.runnable...), nil
 		}
 		e.isReplaying.Store(f.Flags&wire.Replaying != 0)
+		if f.Flags&wire.LongHistory != 0 && !e.isLong.Swap(true) {
+			e.hasRun = true // A predicate may read the flag.
+		}
 	case wire.Value, wire.Failure, wire.Rethrow:
 		if c := e.calls[f.Call]; c != nil {
 			delete(e.calls, f.Call)
 			delete(e.steps, f.Call)
 			c.reply, c.isDone = f, true
 			c.branch.schedule()
+			if c.listener != nil {
+				c.listener.noteReply(f)
+			}
 		}
 	case wire.Enter:
 		if c := e.calls[f.Scope]; c != nil {
-			s := &scope{number: f.Call, parent: c.scope, joins: f.Flags&wire.Joins != 0}
+			s := &scope{number: f.Call, parent: c.scope, origin: c.scope.origin, joins: f.Flags&wire.Joins != 0}
 			e.scopes[f.Call] = s
-			c.enter(s)
+			if c.listener != nil {
+				c.listener.enter(s, f)
+			} else {
+				c.enter(s)
+			}
 		}
 	case wire.Abandon:
 		if s := e.scopes[f.Call]; s != nil {
-			s.isCancelled = true
+			s.isCancelled, e.isAbandoned = true, e.isAbandoned || f.Call == 0
 			s.waiter.schedule()
 		}
 	case wire.Check:
-		if c := e.calls[f.Call]; c != nil {
-			e.chore(func() { c.check(f.Payload) })
+		if f.Flags&wire.Validate != 0 {
+			e.checkUpdate(f)
+		} else if c, payload := e.calls[f.Call], f.Payload; c != nil {
+			e.chore(func() { c.check(payload) })
 		}
 	}
 }

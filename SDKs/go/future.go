@@ -77,7 +77,7 @@ func (b *branch) runScope(code func() error, then func(error)) {
 		if b.hasContinued {
 			e.endCaller()
 		}
-		e.exit(s, nil, err)
+		e.exit(s, s.output, err)
 		then(err)
 	})
 }

@@ -11,13 +11,17 @@ import (
 func expect[T any](o *options) func(*call) {
 	o.set("type", typeName[T]())
 	return func(c *call) {
-		e := c.branch.execution
-		c.check = func(payload []byte) { e.checkMessage(c, func() error { _, err := decode[T](payload); return err }) }
+		c.check = func(payload []byte) { c.branch.execution.checkMessage(c, decodes[T], payload) }
 	}
 }
 
-func (e *execution) checkMessage(c *call, decode func() error) {
-	protectThen(e.log, decode, func(err error) {
+func decodes[T any](payload []byte) error {
+	_, err := decode[T](payload)
+	return err
+}
+
+func (e *execution) checkMessage(c *call, decodes func([]byte) error, payload []byte) {
+	protectThen(e.log, func() error { return decodes(payload) }, func(err error) {
 		verdict := wire.Frame{Kind: wire.Checked, Call: c.number}
 		if err != nil {
 			verdict.Payload = []byte("invalid value: " + report(err, false).Message)
@@ -50,22 +54,34 @@ func (s Signal[T]) Receive(w *Context, opts ...Option) (value T, err error) {
 	return awaited[T](w, s.name, payload, err)
 }
 
-// Send sends the signal from outside a workflow, and returns when it is durable. Options: Sender.
+// Send sends the signal from outside a workflow, and returns when it is durable. Options: Sender, WithHeaders.
 func (s Signal[T]) Send(ctx context.Context, c Caller, id string, value T, opts ...Option) error {
-	o, err := collect("Send", "Sender", opts)
+	o, err := collect("Send", "Sender, WithHeaders", opts)
 	if err != nil {
 		return err
 	}
 	o.set("value", s.checked(c, value))
-	_, err = c.client().send(ctx, "POST", runPath(id, "signals", s.name), &o)
+	_, err = outgoing(ctx, c, CallSignal, s.name, id, &o, func(ctx context.Context) (wire.Frame, error) {
+		return c.client().send(ctx, "POST", runPath(id, "signals", s.name), &o)
+	})
 	return err
 }
 
-// SendFrom sends the signal from a workflow, exactly once.
+// SendFrom sends the signal from a workflow, exactly once. It has the headers of the run or the handler.
 func (s Signal[T]) SendFrom(w *Context, id string, value T) error {
+	return s.SendFromWith(w, id, value)
+}
+
+// SendFromWith is SendFrom with options: WithHeaders.
+func (s Signal[T]) SendFromWith(w *Context, id string, value T, opts ...Option) error {
+	o, err := collect("SendFromWith", "WithHeaders", opts)
+	if err != nil {
+		return err
+	}
+	o.set("id", id)
 	payload, err := s.encode(w.session(), w, value)
 	if err == nil {
-		_, err = w.perform(wire.Frame{Kind: wire.Signal, Name: s.name, Payload: payload}, &options{members: object{"id": id}}, nil)
+		_, err = w.performOutgoing(CallSignal, wire.Frame{Kind: wire.Signal, Name: s.name, Payload: payload}, &o, nil)
 	}
 	return err
 }
@@ -138,18 +154,6 @@ func (r *UpdateRequest[I, O]) Reject(w *Context, reason string) error {
 	return err
 }
 
-// Send sends the update, and waits for the reply. If ctx ends first, the update stays pending. Options: ID.
-func (u Update[I, O]) Send(ctx context.Context, c Caller, id string, input I, opts ...Option) (output O, err error) {
-	reply, err := c.client().sendAndWait(ctx, runPath(id, "updates", u.name), inputOf(c, u.name, input), opts)
-	if err != nil {
-		return output, err
-	}
-	if reply.Status == "rejected" {
-		return output, failedWith(ErrRejected, reply.Failure, "workflow '"+id+"' rejected '"+u.name+"'")
-	}
-	return decodeAs[O](reply.Output, ErrUndecodableResult, "the reply to '"+u.name+"'")
-}
-
 // Query reads a run's state without changing it.
 type Query[I, O any] struct{ name string }
 
@@ -189,6 +193,10 @@ func (e *execution) answerQuery() {
 	f := e.queries[0]
 	e.queries = e.queries[1:]
 	e.mutex.Unlock()
+	if f.Flags&wire.Validate != 0 {
+		e.validate(f, func(verdict []byte) { e.session.conn.Send(wire.Frame{Kind: wire.Done, Call: f.Call, Payload: verdict}) })
+		return
+	}
 	var answer []byte
 	protectThen(e.log,
 		func() (err error) { answer, err = e.handlers[f.Name](f.Payload); return err },
@@ -199,12 +207,15 @@ func (e *execution) answerQuery() {
 
 // Ask runs the query, and returns its answer.
 func (q Query[I, O]) Ask(ctx context.Context, c Caller, id string, input I) (output O, err error) {
-	reply, err := exchange[struct{ Output json.RawMessage }](
-		ctx, c, "POST", runPath(id, "queries", q.name), object{"input": inputOf(c, q.name, input)})
-	if err != nil {
-		return output, err
-	}
-	return decodeAs[O](reply.Output, ErrUndecodableResult, "the answer to '"+q.name+"'")
+	return outgoing(ctx, c, CallQuery, q.name, id, &options{}, func(ctx context.Context) (O, error) {
+		var zero O
+		reply, err := exchange[struct{ Output json.RawMessage }](
+			ctx, c, "POST", runPath(id, "queries", q.name), object{"input": inputOf(c, q.name, input)})
+		if err != nil {
+			return zero, err
+		}
+		return decodeAs[O](reply.Output, ErrUndecodableResult, "the answer to '"+q.name+"'")
+	})
 }
 
 // Awakeable is a one-time value that an external system provides.

@@ -48,6 +48,9 @@ type Config struct {
 	// its run end with ErrStopped, and the node closes by itself 30 s later. Set it if you drain a server before Close.
 	Stopping <-chan struct{}
 
+	// Interceptors run around client calls, workflow functions, handlers and steps. The first is outermost.
+	Interceptors []Interceptor
+
 	// Log takes the records of the node and of Context.Log, possibly concurrently. Nil writes to package log.
 	Log func(LogRecord)
 	// LogLevel is the lowest level that is logged.

@@ -17,6 +17,7 @@ type options struct {
 	name           string
 	hasName        bool
 	traceparent    string
+	headers        map[string]string
 	isRetryable    func(error) bool
 	cancelsWithRun bool
 	signal         func(Caller) object
@@ -115,7 +116,8 @@ func Tolerate(failures int) Option { return member("Tolerate", "tolerates", fail
 // Until cancels the other branches of a map once so many have succeeded.
 func Until(successes int) Option { return member("Until", "until", successes) }
 
-// ID sets the ID of a child, an update or an object call. Repeating a request with the same ID has no second effect.
+// ID sets the ID of a child, an update, an object call or a bulk operation. Repeating a request with the same ID has
+// no second effect.
 func ID(id string) Option { return member("ID", "id", id) }
 
 // Version sets the workflow version that ContinueAsNew continues with.
@@ -151,6 +153,13 @@ const (
 )
 
 func (p ParentPolicy) apply(o *options) string { o.set("whenParentEnds", p); return "ParentPolicy" }
+
+// CancelWithCaller cancels a child if the wait for its result is cancelled, as by a Timeout or Future.Cancel. That wait
+// then lasts until the child has cleaned up. The default ParentPolicy becomes CancelWithParent.
+func CancelWithCaller() Option { return member("CancelWithCaller", "cancelsWithCaller", true) }
+
+// NoWait makes Child.Cancel return as soon as the request is durable.
+func NoWait() Option { return member("NoWait", "wait", false) }
 
 // Attempts retries a step with the default backoff, up to n attempts in all.
 func Attempts(n int) Option {

@@ -90,7 +90,10 @@ func protectNoting(log logFunc, code func() error, noted *error) (err error) {
 	hasReturned := false
 	defer func() {
 		// Before Go 1.21, panic(nil) is recovered as nil.
-		if value := recover(); !hasReturned {
+		value := recover()
+		if passed, ok := value.(passedPanic); ok {
+			err, *noted = passed.error, passed.error
+		} else if !hasReturned {
 			panicked := &panicError{text: fmt.Sprint("panic: ", value)}
 			_, panicked.isRuntime = value.(runtime.Error)
 			panicked.cause, _ = value.(error)
@@ -102,6 +105,22 @@ func protectNoting(log logFunc, code func() error, noted *error) (err error) {
 	}()
 	err = code()
 	hasReturned = true
+	return err
+}
+
+// passedPanic carries a recovered panic to the next protection around it.
+type passedPanic struct{ error }
+
+// protectInside is protect inside protectThen, which still gets a panic of a deferred function during runtime.Goexit.
+func protectInside(log logFunc, code func() error) error {
+	var noted error
+	defer func() {
+		if noted != nil {
+			panic(passedPanic{noted})
+		}
+	}()
+	err := protectNoting(log, code, &noted)
+	noted = nil
 	return err
 }
 

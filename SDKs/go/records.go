@@ -45,7 +45,7 @@ func recordValue[T any](r Recorder, kind wire.Kind, name string, value T, o *opt
 
 func keepLast(n int) *options { return &options{members: object{"keepLast": n}} }
 
-// Checkpoint records a value under a key. Clients read it with Client.Checkpoints.
+// Checkpoint records a value under a key. Clients read it with Client.Checkpoints or AwaitCheckpoint.
 func Checkpoint(r Recorder, key string, value any) error {
 	return recordValue(r, wire.Checkpoint, key, encodeByInterface(value), &options{})
 }

@@ -169,7 +169,8 @@ func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...O
 	e.lastCall++
 	f.Call = e.lastCall
 	s.undos = append(s.undos, f.Call)
-	e.addStep(f.Call, step{func(ctx context.Context) ([]byte, error) { return []byte("null"), code(ctx) }, o.isRetryable, false})
+	undo := func(ctx context.Context) ([]byte, error) { return []byte("null"), code(ctx) }
+	e.addStep(f.Call, step{name, undo, o.isRetryable, false})
 	e.write(f)
 	return nil
 }

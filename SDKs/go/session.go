@@ -60,6 +60,12 @@ func openSession(ctx context.Context, config Config, hello object, definitions [
 	if err != nil {
 		return nil, err
 	}
+	config.Interceptors = append([]Interceptor(nil), config.Interceptors...)
+	for _, interceptor := range config.Interceptors {
+		if interceptor == nil {
+			return nil, newError(ErrInvalidConfiguration, "an interceptor is nil")
+		}
+	}
 	// Only a node has a setting for this.
 	if config.StrictReplay && hello["role"] != "node" {
 		for _, workflow := range catalog.lists["workflows"] {

@@ -10,6 +10,7 @@ import (
 
 // step is the code of a step or an undo step.
 type step struct {
+	name         string
 	code         func(context.Context) ([]byte, error)
 	isRetryable  func(error) bool
 	isAtMostOnce bool
@@ -28,7 +29,7 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 	if err != nil {
 		return value, err
 	}
-	payload, err := w.performStep(name, &o, step{func(ctx context.Context) ([]byte, error) {
+	payload, err := w.performStep(name, &o, step{name, func(ctx context.Context) ([]byte, error) {
 		s := w.execution.session
 		s.warnOfType(typeOf[T](), "the result of step", name)
 		result, err := code(ctx)
@@ -120,7 +121,11 @@ func (e *execution) attempt(f wire.Frame) {
 		return
 	}
 	e.session.startWork(f, e, s, func(w *work) ([]byte, error) {
-		return s.code(context.WithValue(w.ctx, workKey{}, w))
+		ctx := context.WithValue(w.ctx, workKey{}, w)
+		if len(e.session.config.Interceptors) == 0 {
+			return s.code(ctx)
+		}
+		return w.interceptStep(ctx, s)
 	})
 }
 

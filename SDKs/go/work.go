@@ -65,14 +65,26 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 // fail answers with an error, a panic or a Goexit, and says whether it may be retried.
 func (w *work) fail(err error, policy step) {
 	cause := err
-	if panicked, ok := err.(*panicError); ok && panicked.cause != nil {
-		cause = panicked.cause
-	}
+	// An interceptor may have wrapped a panic.
+	findError(err, func(link error) bool {
+		panicked, ok := link.(*panicError)
+		if ok && panicked.cause != nil {
+			cause = panicked.cause
+		}
+		return ok
+	})
 	mayHold := w.execution != nil && !policy.isAtMostOnce
 	isPermanent := false
+	var delayed *delayedError
 	protectThen(w.log, func() error {
 		// An error whose Unwrap panics counts as that panic.
-		findMark := func() error { isPermanent = errors.As(cause, new(*permanentError)); return nil }
+		findMark := func() error {
+			isPermanent = errors.As(err, new(*permanentError)) || errors.As(cause, new(*permanentError))
+			if !errors.As(err, &delayed) {
+				errors.As(cause, &delayed)
+			}
+			return nil
+		}
 		if panicked := protect(w.log, findMark); panicked != nil {
 			err, cause = panicked, panicked
 		}
@@ -90,7 +102,11 @@ func (w *work) fail(err error, policy step) {
 		if problem != nil && isPermanent {
 			w.log(LevelWarning, "Retry.If has failed, so the step is not retried", "error", problem.Error())
 		}
-		w.answer(w.answerFrame(nil, err, isPermanent, w.ctx.Err() != nil))
+		f := w.answerFrame(nil, err, isPermanent, w.ctx.Err() != nil)
+		if delayed != nil {
+			f.Options = []byte(`{"retryAfter":"` + durationText(delayed.delay) + `"}`)
+		}
+		w.answer(f)
 	})
 }
 

@@ -138,7 +138,7 @@ func runRoot(b *branch) {
 	var output []byte
 	protectThen(e.log, func() (err error) {
 		code := e.session.catalog.workflows[typeKey{e.begin.Name, e.identity().Version}]
-		output, err = code(&e.context, e.begin.Payload)
+		output, err = e.context.runIntercepted(CallWorkflow, e.begin.Name, code)
 		return err
 	}, func(err error) {
 		if e.isOver.Load() {
@@ -146,6 +146,7 @@ func runRoot(b *branch) {
 		}
 		b.endRoot()
 		e.pauseIfBug(err)
+		e.stopListening()
 		if b.finishBranches(root); err == nil {
 			err = e.unseenPanic()
 		}
@@ -183,9 +184,10 @@ func (h handle) perform(w *Context, f wire.Frame, o *options, prepare func(*call
 
 // StartChild starts a run as a child of the calling workflow.
 //
-// Options: ID, Named, WithAttributes, StartOptions, DebounceMax, ParentPolicy.
+// Options: ID, Named, WithAttributes, StartOptions, DebounceMax, ParentPolicy, WithHeaders, CancelWithCaller.
 func (wf *Workflow[I, O]) StartChild(w *Context, input I, opts ...Option) (*Child[O], error) {
-	o, err := collect("StartChild", "ID, Named, WithAttributes, StartOptions, DebounceMax, ParentPolicy", opts)
+	o, err := collect("StartChild",
+		"ID, Named, WithAttributes, StartOptions, DebounceMax, ParentPolicy, WithHeaders, CancelWithCaller", opts)
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +198,8 @@ func (wf *Workflow[I, O]) StartChild(w *Context, input I, opts ...Option) (*Chil
 		return nil, err
 	}
 	var origin handle
-	if payload, err = w.perform(wire.Frame{Kind: wire.Child, Name: wf.name, Payload: payload}, &o, origin.note); err != nil {
+	f := wire.Frame{Kind: wire.Child, Name: wf.name, Payload: payload}
+	if payload, err = w.performOutgoing(CallChild, f, &o, origin.note); err != nil {
 		return nil, err
 	}
 	child, err := decodeAs[Child[O]](payload, ErrProtocolError, "the child")
@@ -208,6 +211,18 @@ func (wf *Workflow[I, O]) StartChild(w *Context, input I, opts ...Option) (*Chil
 func (c *Child[O]) Result(w *Context) (output O, err error) {
 	payload, err := c.handle.perform(w, wire.Frame{Kind: wire.Await}, &options{}, nil)
 	return recorded[O](w, c.ID, payload, err)
+}
+
+// Cancel cancels the child, and waits until it has cleaned up and finished. Result then tells how it ended. The request
+// is also sent from a cancelled branch or run, and does nothing to a finished child.
+//
+// Options: NoWait.
+func (c *Child[O]) Cancel(w *Context, opts ...Option) error {
+	o, err := collect("Cancel", "NoWait", opts)
+	if err == nil {
+		_, err = c.handle.perform(w, wire.Frame{Kind: wire.CancelChild}, &o, nil)
+	}
+	return err
 }
 
 // RunChild is StartChild followed by Result.

@@ -90,6 +90,7 @@ func New(t testing.TB, options Options, definitions ...flotilla.Definition) *Sim
 }
 
 func open(ctx context.Context, config flotilla.Config, hello object, definitions []flotilla.Definition) (*flotilla.Client, error) {
+	config, definitions = withInterceptors(config, definitions)
 	client, err := hook.Open(ctx, config, hello, definitions)
 	if err != nil {
 		return nil, err
@@ -151,6 +152,7 @@ func (s *Simulation) AddNode(workflows ...flotilla.Definition) int {
 }
 
 func types(definitions []flotilla.Definition) (list []object) {
+	_, definitions = withInterceptors(flotilla.Config{}, definitions)
 	for _, definition := range definitions {
 		list = append(list, object{"name": definition.Name(), "version": definition.Version()})
 	}

@@ -44,11 +44,14 @@ const (
 	Condition     Kind = 44
 	ContinueAsNew Kind = 45
 	FixInput      Kind = 46
+	CancelChild   Kind = 47
+	AwaitHandlers Kind = 48
 	Branch        Kind = 50
 	Timeout       Kind = 51
 	Shield        Kind = 52
 	Compensating  Kind = 53
 	Map           Kind = 54
+	Handle        Kind = 55
 	Heartbeat     Kind = 60
 	Store         Kind = 61
 	Load          Kind = 62
@@ -96,4 +99,6 @@ const (
 	Inexact        Flags = 1024
 	Unstarted      Flags = 2048
 	Abandoned      Flags = 4096
+	Validate       Flags = 8192
+	LongHistory    Flags = 16384
 )

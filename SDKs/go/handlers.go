@@ -1,0 +1,182 @@
+package flotilla
+
+import "flotilla.example/flotilla/internal/wire"
+
+// Handle runs the handler in a new branch for each signal, including those that are waiting already. It returns at once.
+// Handlers start in the order of their messages. Those that are running when the function ends are cancelled, so call
+// WaitForHandlers first. A second handler for one signal gives ErrDuplicateStep.
+//
+// An error or a panic of the handler fails the run. The function is cancelled first, as a branch is: its calls return
+// context.Canceled, and its undo steps and shields run.
+func (s Signal[T]) Handle(w *Context, handler func(w *Context, value T) error) error {
+	l := &listener{kind: "signal", name: s.name}
+	if handler != nil {
+		l.code = func(w *Context, payload []byte) ([]byte, error) {
+			value, _ := recorded[T](w, s.name, payload, nil)
+			return nil, handler(w, value)
+		}
+	}
+	return addListener[T](w, l)
+}
+
+// Handle runs the handler for each update, as Signal.Handle does. The sender gets its result, or ErrRejected with its
+// error or its panic. The run continues in either case.
+func (u Update[I, O]) Handle(w *Context, handler func(w *Context, input I) (O, error)) error {
+	return u.HandleValidated(w, nil, handler)
+}
+
+// HandleValidated is Handle with a validator, whose error or panic rejects an update before the handler starts. The
+// validator may run more than once. It must not change the workflow's variables, and cannot make workflow calls.
+func (u Update[I, O]) HandleValidated(
+	w *Context, validator func(w *Context, input I) error, handler func(w *Context, input I) (O, error),
+) error {
+	l := &listener{kind: "update", name: u.name}
+	if handler != nil {
+		l.code = func(w *Context, payload []byte) ([]byte, error) {
+			input, _ := recorded[I](w, u.name, payload, nil)
+			output, err := handler(w, input)
+			if err != nil {
+				return nil, err
+			}
+			return encodeIn(w, output, "the reply")
+		}
+	}
+	if validator != nil {
+		l.validator = func(w *Context, payload []byte) error {
+			if input, err := decode[I](payload); err == nil {
+				return validator(w, input)
+			}
+			return nil // The receipt rejects it, with the reason.
+		}
+	}
+	return addListener[I](w, l)
+}
+
+// WaitForHandlers waits until no handler of a signal or an update is running. Call it before you return or continue as
+// new. It fails with ErrWrongState in a handler.
+//
+// Options: StopHandling.
+func WaitForHandlers(w *Context, opts ...Option) error {
+	o, err := collect("WaitForHandlers", "StopHandling", opts)
+	if err == nil {
+		_, err = w.perform(wire.Frame{Kind: wire.AwaitHandlers}, &o, nil)
+	}
+	return err
+}
+
+// StopHandling makes WaitForHandlers start no further handler, so that a busy run gets to its end. After ContinueAsNew,
+// the next execution receives the remaining messages.
+func StopHandling() Option { return member("StopHandling", "stop", true) }
+
+// listener keeps one HANDLE call open for a signal or an update. It has no goroutine, and the baton guards it.
+type listener struct {
+	kind, name string
+	code       func(*Context, []byte) ([]byte, error)
+	validator  func(*Context, []byte) error
+
+	execution *execution
+	decodes   func([]byte) error
+	request   wire.Frame
+	// waiting is the call that has no message yet, or nil.
+	waiting *call
+}
+
+func addListener[T any](w *Context, l *listener) error {
+	if _, err := w.caller(); err != nil {
+		return err
+	}
+	if err := checkName(l.name); err != nil {
+		return err
+	}
+	if l.code == nil {
+		return newError(ErrInvalidInput, "the handler of %s '%s' is nil", l.kind, l.name)
+	}
+	e := w.execution
+	if e.listener(l.kind, l.name) != nil {
+		return newError(ErrDuplicateStep, "%s '%s' has a handler already", l.kind, l.name)
+	}
+	settings := object{"update": l.kind == "update", "type": typeName[T](), "validates": l.validator != nil}
+	encoded, _ := encode(settings, "an option") // Strings and booleans always encode.
+	l.execution, l.decodes, l.request = e, decodes[T], wire.Frame{Kind: wire.Handle, Name: l.name, Options: encoded}
+	e.listeners = append(e.listeners, l)
+	l.listen()
+	return nil
+}
+
+func (e *execution) listener(kind, name string) *listener {
+	for _, l := range e.listeners {
+		if l.kind == kind && l.name == name {
+			return l
+		}
+	}
+	return nil
+}
+
+// listen makes its call in scope 0, so that no timeout or saga around the registration encloses a handler.
+func (l *listener) listen() {
+	e := l.execution
+	if e.hasReturned {
+		return
+	}
+	e.lastCall++
+	c := &call{number: e.lastCall, kind: wire.Handle, name: l.name, scope: e.scopes[0], listener: l}
+	c.check = func(payload []byte) { e.checkMessage(c, l.decodes, payload) }
+	e.calls[c.number], l.waiting, l.request.Call = c, c, c.number
+	e.write(l.request)
+}
+
+// enter starts the handler of a message. It is a future, so that the function's end cancels it and waits for it.
+func (l *listener) enter(s *scope, message wire.Frame) {
+	e := l.execution
+	f := &future{execution: e, call: l.waiting, scope: s}
+	l.waiting, f.call.listener = nil, nil
+	l.listen()
+	e.futures[f] = struct{}{}
+	s.isHandler, s.origin = true, &message
+	e.spawn(s, false, func(b *branch) {
+		b.runScope(func() (err error) {
+			s.output, err = (&Context{execution: e, origin: &message}).runIntercepted(CallHandler, l.name, l.code)
+			return err
+		}, func(error) { f.finish(b, nil) }) // The library passes the error on.
+	})
+}
+
+// noteReply takes the end of a call that has got no message. Handlers keep receiving while a cancelled run cleans up.
+func (l *listener) noteReply(reply wire.Frame) {
+	l.waiting = nil
+	// parseError could run a user's decoder, which the dispatcher must not do.
+	if failure, _ := decode[struct{ Code Code }](reply.Payload); failure.Code == ErrCancelled {
+		l.request.Flags |= wire.Heard
+		l.listen()
+	}
+}
+
+// stopListening keeps new handlers from starting while the function's remaining branches clean up.
+func (e *execution) stopListening() {
+	e.hasReturned = true
+	for _, l := range e.listeners {
+		if l.waiting != nil {
+			e.write(wire.Frame{Kind: wire.Cancel, Call: l.waiting.number})
+		}
+	}
+}
+
+// checkUpdate validates an update at its receipt.
+func (e *execution) checkUpdate(f wire.Frame) {
+	e.chore(func() {
+		e.validate(f, func(verdict []byte) { e.write(wire.Frame{Kind: wire.Checked, Call: f.Call, Payload: verdict}) })
+	})
+}
+
+// validate runs a validator in a chore, and answers with its error or null.
+func (e *execution) validate(f wire.Frame, answer func(verdict []byte)) {
+	protectThen(e.log, func() error {
+		return e.listener("update", f.Name).validator(&Context{execution: e, origin: &f}, f.Payload)
+	}, func(err error) {
+		if err == nil {
+			answer([]byte("null"))
+		} else {
+			answer((&work{session: e.session}).report(err, false).bytes())
+		}
+	})
+}
