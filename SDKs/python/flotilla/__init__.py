@@ -4,12 +4,14 @@ import importlib
 from typing import TYPE_CHECKING
 
 from ._attempts import StepContext, current_step
-from ._blocking import BlockingClient, BlockingNode, BlockingRun
+from ._blocking import BlockingClient, BlockingNode, BlockingRun, BlockingUpdateHandle
 from ._children import Child, call, child, graph, start_child, task
 from ._client import Client
 from ._converters import converter
 from ._error_classes import error
 from ._guard import allow_io
+from ._handlers import wait_for_handlers
+from ._interceptors import InterceptedCall, Interceptor
 from ._logging import get_logger, is_replaying, logger
 from ._messages import Awakeable, Query, Signal, Update, UpdateRequest, awakeable, condition
 from ._node import Node, WorkflowWorker
@@ -29,11 +31,21 @@ from ._records import (
     timeout,
     uuid,
 )
-from ._runs import Run, StreamEvent
-from ._scopes import Compensation, MapResults, compensating, map, shield
+from ._runs import Run, StreamEvent, UpdateHandle
+from ._scopes import Compensation, MapResults, compensating, map
 from ._services import Instance, Service, service
+from ._shield import shield
 from ._steps import Retry, Step, poll, step
-from ._workflows import RunInfo, StartOptions, Workflow, continue_as_new, current_run, workflow
+from ._workflows import (
+    RunInfo,
+    StartOptions,
+    Workflow,
+    continue_as_new,
+    current_run,
+    headers,
+    should_continue_as_new,
+    workflow,
+)
 from .errors import (
     AlreadyCompleted,
     AlreadyRunning,
@@ -114,6 +126,7 @@ __all__ = [
     "BlockingClient",
     "BlockingNode",
     "BlockingRun",
+    "BlockingUpdateHandle",
     "Child",
     "Client",
     "Compensation",
@@ -129,6 +142,8 @@ __all__ = [
     "FlotillaError",
     "InputTooLarge",
     "Instance",
+    "InterceptedCall",
+    "Interceptor",
     "InvalidAttribute",
     "InvalidConfiguration",
     "InvalidInput",
@@ -188,6 +203,7 @@ __all__ = [
     "UnknownQuery",
     "UnknownWorkflow",
     "Update",
+    "UpdateHandle",
     "UpdateRequest",
     "Worker",
     "WorkerError",
@@ -211,6 +227,7 @@ __all__ = [
     "error",
     "get_logger",
     "graph",
+    "headers",
     "is_cancelled",
     "is_replaying",
     "latest",
@@ -223,11 +240,13 @@ __all__ = [
     "service",
     "set_attributes",
     "shield",
+    "should_continue_as_new",
     "sleep",
     "start_child",
     "step",
     "task",
     "timeout",
     "uuid",
+    "wait_for_handlers",
     "workflow",
 ]

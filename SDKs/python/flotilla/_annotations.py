@@ -40,7 +40,8 @@ def _with_self(hint: Any, owner: type) -> Any:
 class Annotation:
     """One annotation of a function. It is resolved at first use, since it may name a class that is defined later."""
 
-    def __init__(self, function: Callable[..., Any], name: str | None) -> None:
+    def __init__(self, function: Callable[..., Any], name: str | None, is_called: bool = True) -> None:
+        self._is_called = is_called
         self._function = inspect.unwrap(function)
         self._name = name
         self._codec: Codec | None = None
@@ -107,7 +108,7 @@ class Annotation:
                 ) from None
             if get_origin(hint) in (abc.Awaitable, abc.Coroutine):
                 hint = get_args(hint)[-1]
-            if self._name == "return" and _is_placeholder(self._function):
+            if self._name == "return" and self._is_called and _is_placeholder(self._function):
                 hint = None
             owner = getattr(self._function, "__qualname__", type(self._function).__qualname__)
             what = f"the {'result' if self._name == 'return' else 'input'} of {owner}"

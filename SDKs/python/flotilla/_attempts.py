@@ -10,13 +10,13 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Gene
 from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
-from . import _django, _failures, _field_sets, _flask, _renames, _sqlalchemy, _subtasks
+from . import _django, _failures, _field_sets, _flask, _interceptors, _renames, _sqlalchemy, _subtasks
 from . import _frames as frames
 from ._calls import Call
 from ._codec import Codec
 from ._decoding import DecodingError, convert, decoder, parse
 from ._defaults import mark_unset
-from ._encoding import encode, options
+from ._encoding import duration, encode, options
 from ._execution import Execution, running
 from ._loop import log
 from ._saved_values import UNDECLARED, doubt_about
@@ -82,6 +82,8 @@ class Attempt(Work):
             context.run(lambda: decimal.setcontext(decimal.getcontext().copy()))
         context.run(current.set, self)
         function, is_async = self.invocation.function, self.invocation.is_async
+        if self.host.interceptors:
+            function = _interceptors.around_step(self.execution, self.invocation.name, function, is_async)
         if self.invocation.context and not is_async:
             function = _django.with_locals(function)
         if self.invocation.context:
@@ -136,7 +138,16 @@ class Attempt(Work):
             except Exception:
                 log.exception("retry_if of step %s has failed, so the step is not retried", name)
                 is_permanent = True
+            if not is_permanent:
+                self._choose_delay(_failures.decisive(problem))
         super().fail(problem, is_permanent)
+
+    def _choose_delay(self, problem: BaseException) -> None:
+        if (retry := self.invocation.retry) is not None and retry.retry_after is not None:
+            try:
+                self.failure_options = options(retryAfter=duration(retry.retry_after(problem)))
+            except Exception:
+                log.exception("retry_after of step %s has failed, so the usual backoff applies", self.invocation.name)
 
     def abort(self, may_abandon: bool) -> None:
         if self._task is not None and not self.is_aborted:

@@ -10,7 +10,7 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
 from . import _exit_hold, _greenlets, _uvicorn
@@ -19,15 +19,16 @@ from ._daemons import StepThread
 from ._encoding import Duration
 from ._execution import running
 from ._host import Definition
+from ._interceptors import Interceptor
 from ._messages import Query, Signal, Update
 from ._node import Node
 from ._objects import Method, Object
 from ._records import Stream
-from ._runs import Run, StreamEvent
+from ._runs import Run, StreamEvent, UpdateHandle
 from ._subtasks import own_loops
 from ._termination import termination
 from ._threads import ABANDONED_MAX
-from ._typing import JSON, TypeForm, Value
+from ._typing import JSON, Reply, TypeForm, Value
 from ._workflows import Workflow
 from .errors import Stopped, WrongState
 
@@ -243,6 +244,21 @@ def _iterating(method: Callable[Concatenate[Any, P], AsyncIterator[T]]) -> Calla
     return call
 
 
+class BlockingUpdateHandle(_Facade, Generic[T]):
+    """An `UpdateHandle` whose `result` blocks."""
+
+    def __init__(self, thread: _LoopThread, handle: UpdateHandle[T]) -> None:
+        self._thread = thread
+        #: The same handle for async code.
+        self.aio: UpdateHandle[T] = handle
+        #: The update's ID.
+        self.id = handle.id
+
+    def result(self, *, timeout: Duration | None = None) -> T:
+        """See `UpdateHandle.result`."""
+        return self._thread.run(self.aio.result, timeout=timeout)
+
+
 class BlockingRun(_Facade, Generic[Out]):
     """A `Run` whose methods block."""
 
@@ -258,18 +274,67 @@ class BlockingRun(_Facade, Generic[Out]):
         return self._thread.run(self.aio.result, timeout=timeout)
 
     def signal(
-        self, signal: Signal[T] | str, value: T, *, sender: str | None = None, number: int | None = None
+        self,
+        signal: Signal[T] | str,
+        value: T,
+        *,
+        sender: str | None = None,
+        number: int | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> None:
         """See `Run.signal`."""
-        self._thread.run(self.aio.signal, signal, value, sender=sender, number=number)
+        self._thread.run(self.aio.signal, signal, value, sender=sender, number=number, headers=headers)
 
     @overload
-    def update(self, update: Update[In, T], input: In, *, id: str | None = None) -> T: ...
+    def update(
+        self, update: Update[In, T], input: In, *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> T: ...
     @overload
-    def update(self, update: str, input: object = None, *, id: str | None = None) -> Any: ...
-    def update(self, update: Any, input: object = None, *, id: str | None = None) -> Any:
+    def update(
+        self, update: Update[None, T], *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> T: ...
+    @overload
+    def update(
+        self, update: str, input: object = None, *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> Any: ...
+    def update(
+        self,
+        update: Update[Any, Any] | str,
+        input: object = None,
+        *,
+        id: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Any:
         """See `Run.update`."""
-        return self._thread.run(self.aio.update, update, input, id=id)
+        return self._thread.run(self.aio.update, update, input, id=id, headers=headers)
+
+    @overload
+    def start_update(
+        self, update: Update[In, T], input: In, *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> BlockingUpdateHandle[T]: ...
+    @overload
+    def start_update(
+        self, update: Update[None, T], *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> BlockingUpdateHandle[T]: ...
+    @overload
+    def start_update(
+        self, update: str, input: object = None, *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> BlockingUpdateHandle[Any]: ...
+    def start_update(
+        self,
+        update: Update[Any, Any] | str,
+        input: object = None,
+        *,
+        id: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> BlockingUpdateHandle[Any]:
+        """See `Run.start_update`."""
+        handle = self._thread.run(self.aio.start_update, update, input, id=id, headers=headers)
+        return BlockingUpdateHandle(self._thread, handle)
+
+    def get_update(self, update: Update[Any, Reply] | str, id: str) -> BlockingUpdateHandle[Reply]:
+        """See `Run.get_update`."""
+        return BlockingUpdateHandle(self._thread, self.aio.get_update(update, id))
 
     @overload
     def query(self, query: Query[In, T], input: In | None = None) -> T: ...
@@ -286,6 +351,11 @@ class BlockingRun(_Facade, Generic[Out]):
     def stream(self, stream: Any = "progress", *, after: str | None = None) -> Iterator[StreamEvent[Any]]:
         """See `Run.stream`."""
         return self._thread.iterate(self.aio.stream(stream, after=after))
+
+    def checkpoint(self, key: str, type: TypeForm[Value] = JSON, *, timeout: Duration | None = None) -> Value:
+        """See `Run.checkpoint`."""
+        value: Value = self._thread.run(self.aio.checkpoint, key, type, timeout=timeout)
+        return value
 
     def checkpoints(self, key: str, type: TypeForm[Value] = JSON) -> list[Value]:
         """See `Run.checkpoints`."""
@@ -309,10 +379,15 @@ class BlockingClient(_Facade):
     """A `Client` whose methods block. It is thread-safe, opens at first use, and closes when the interpreter exits."""
 
     def __init__(
-        self, join: str | Iterable[str] | None = None, *, token: str | None = None, certs: object = None
+        self,
+        join: str | Iterable[str] | None = None,
+        *,
+        token: str | None = None,
+        certs: object = None,
+        interceptors: Iterable[Interceptor] = (),
     ) -> None:
         #: The same client for async code on any loop. It works once this one is open.
-        self.aio: Client = Client(join, token=token, certs=certs)
+        self.aio: Client = Client(join, token=token, certs=certs, interceptors=interceptors)
         self._thread = _LoopThread(self.aio)
 
     def open(self) -> Self:

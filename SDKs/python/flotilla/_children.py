@@ -3,18 +3,20 @@
 from collections.abc import Mapping
 from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, overload
 
-from . import _encoding
+from . import _encoding, _headers
 from . import _frames as frames
 from ._decoding import Decoder, decoder, parse
 from ._encoding import Duration, checked_attributes, duration, present
 from ._execution import required
+from ._interceptors import outgoing
 from ._objects import Method, identify_method, method_codec
 from ._saved_values import UNDECLARED
 from ._sent_values import encode_in_run
 from ._steps import Retry
 from ._typing import JSON, TypeForm, Value
 from ._unset import warn_of_nulls
-from ._workflows import StartOptions, Workflow, identify, input_codec
+from ._workflows import StartOptions, Workflow, identify, input_of
+from .errors import InvalidInput
 
 In = TypeVar("In")
 Out = TypeVar("Out")
@@ -31,26 +33,42 @@ class ChildSettings(TypedDict, total=False):
     version: int | None
     attributes: Mapping[str, str] | None
     options: StartOptions | None
-    #: The default is "terminate".
+    #: The default is "terminate", or "cancel" with `cancel_with_caller`.
     when_parent_ends: Literal["terminate", "cancel", "abandon"]
+    #: Added to the headers that the child inherits.
+    headers: Mapping[str, str] | None
+    #: Whether cancelling a wait for the result cancels the child. That wait then lasts until the child has finished.
+    cancel_with_caller: bool
 
 
 class Child(Generic[Out]):
     """A run that the current workflow has started."""
 
-    def __init__(self, id: str, run_id: str, call: int, decode: Decoder) -> None:
+    def __init__(self, id: str, run_id: str, call: int, decode: Decoder, cancels_with_caller: bool = False) -> None:
         self.id = id
         self.run_id = run_id
         self._call = call
         self._decode = decode
+        self._cancels_with_caller = cancels_with_caller
 
     async def result(self) -> Out:
         """Waits for the child's output. Raises `RunFailed`, `RunCancelled` or `RunTerminated`."""
         execution = required("result")
-        payload = await execution.call(frames.AWAIT, "", _encoding.options(of=self._call)).reply()
+        # A cancellation that the start has delayed must reach such a child too.
+        make = execution.call_before_owed if self._cancels_with_caller else execution.call
+        call = make(frames.AWAIT, "", _encoding.options(of=self._call))
+        if call.branch.owed:
+            call.withdraw()
+        payload = await call.reply()
         output: Out = await execution.decode(self._decode, payload, f"the output of child '{self.id}'")
         warn_of_nulls(output, payload)
         return output
+
+    async def cancel(self, *, wait: bool = True) -> None:
+        """Cancels the child, and waits until it has cleaned up. `result` then tells how it has ended."""
+        call = required("cancel").call_before_owed(frames.CANCEL_CHILD, "", _encoding.options(of=self._call, wait=wait))
+        call.is_cancellable = not call.branch.owed
+        await call.reply()
 
 
 @overload
@@ -73,19 +91,25 @@ async def start_child(
         raise TypeError(f"a child has no setting {min(unknown)!r}")
     name, version = identify(workflow, settings.get("version"))
     decode = decoder(returns) if isinstance(workflow, str) else workflow._output.decode
-    start = settings.get("options")
-    members = _encoding.options(
+    start, cancels = settings.get("options"), settings.get("cancel_with_caller", False)
+    members = present(
         version=1 if version is None else version,
         name=settings.get("name"),
         id=settings.get("id"),
         attributes=checked_attributes(settings.get("attributes")),
         whenParentEnds=settings.get("when_parent_ends"),
         options=start._json() if start else None,
+        cancelsWithCaller=cancels or None,
     )
-    payload = await encode_in_run(input_codec(workflow, version), input, is_internal=True)
-    call = required("start_child").call(frames.CHILD, name, members, payload)
-    started = parse(await call.reply())
-    return Child(started["id"], started["runId"], call.number, decode)
+    payload = await encode_in_run(*input_of(workflow, version, input), is_internal=True)
+    execution, headers = required("start_child"), settings.get("headers")
+    with outgoing(execution.host.interceptors, "child", name, settings.get("id"), headers, execution) as intercepted:
+        headers = _headers.inherited(intercepted.headers if intercepted else headers)
+        call = execution.call(frames.CHILD, name, _encoding.options(**members, headers=headers), payload)
+        started = parse(await call.reply())
+        if intercepted:
+            intercepted.workflow_id = started["id"]
+    return Child(started["id"], started["runId"], call.number, decode, cancels)
 
 
 @overload
@@ -143,6 +167,8 @@ async def task(
 ) -> Value:
     """Has a `Worker` of a queue run a task, and returns its result. `name` is the step's name in the history."""
     execution, decode = required("task"), decoder(returns)
+    if retry is not None and retry.retry_after is not None:
+        raise InvalidInput("retry_after works only for steps, because the exception of a task is in another process")
     timeouts = present(queue=duration(queue_timeout), run=duration(run_timeout), heartbeat=duration(heartbeat_timeout))
     members = _encoding.options(
         queue=queue,

@@ -11,16 +11,17 @@ from enum import Enum
 from typing import Any, TypedDict, TypeVar, Unpack, overload
 from uuid import UUID
 
-from . import _failures, _field_sets
+from . import _failures, _field_sets, _headers
 from ._decoding import decoder, parse
 from ._encoding import assignment, checked_attributes, encode, present
 from ._fleet import FleetRequests
+from ._interceptors import Interceptor, outgoing
 from ._messages import Signal
 from ._objects import Method, Object, identify_method, method_codec
 from ._runs import Run, signal_members
 from ._saved_values import UNDECLARED
 from ._session import WAIT, Document, addresses, decoded, members, path
-from ._workflows import StartOptions, Workflow, identify, input_codec
+from ._workflows import StartOptions, Workflow, identify, input_of
 from .errors import Conflict, FlotillaError, InvalidInput, Unavailable
 
 S = TypeVar("S")
@@ -41,6 +42,8 @@ class StartSettings(TypedDict, total=False):
     signal: tuple[Signal[Any] | str, object] | None
     #: The W3C trace context that the run's spans belong to.
     traceparent: str | None
+    #: Strings that the run, its steps and its children read with `flotilla.headers()`.
+    headers: Mapping[str, str] | None
 
 
 class RunFilter(TypedDict, total=False):
@@ -127,9 +130,14 @@ class Client(FleetRequests):
     """
 
     def __init__(
-        self, join: str | Iterable[str] | None = None, *, token: str | None = None, certs: object = None
+        self,
+        join: str | Iterable[str] | None = None,
+        *,
+        token: str | None = None,
+        certs: object = None,
+        interceptors: Iterable[Interceptor] = (),
     ) -> None:
-        super().__init__("client", {"join": addresses(join), "token": token, "certs": certs})
+        super().__init__("client", {"join": addresses(join), "token": token, "certs": certs}, interceptors=interceptors)
 
     @overload
     async def start(self, workflow: Workflow[In, Out], input: In, **settings: Unpack[StartSettings]) -> Run[Out]: ...
@@ -153,7 +161,8 @@ class Client(FleetRequests):
         name, version = identify(workflow, settings.get("version"))
         decode = decoder(returns) if isinstance(workflow, str) else workflow._output.decode
         id, options, signal = settings.get("id"), settings.get("options"), settings.get("signal")
-        body = {"type": name, "input": input_codec(workflow, version).plain_input(input)} | present(
+        codec, input = input_of(workflow, version, input)
+        body = {"type": name, "input": codec.plain_input(input)} | present(
             id=id,
             version=version,
             attributes=checked_attributes(settings.get("attributes")),
@@ -162,17 +171,27 @@ class Client(FleetRequests):
         if signal:
             label, value = signal_members(*signal)
             body["signal"] = {"name": label} | value
-        send = functools.partial(self.request, "POST", "/v1/workflows", traceparent=settings.get("traceparent"))
+        headers, traceparent = settings.get("headers"), settings.get("traceparent")
+        with outgoing(self._interceptors, "start", name, id, headers, traceparent=traceparent) as call:
+            if headers := _headers.checked(call.headers if call else headers):
+                body["headers"] = headers
+            run: Run[Any] = Run(self, await self._start(body, input, traceparent), decode)
+            if call:
+                call.workflow_id = run.id
+        return run
+
+    async def _start(self, body: Document, input: object, traceparent: str | None) -> str:
+        send = functools.partial(self.request, "POST", "/v1/workflows", traceparent=traceparent)
         try:
             started = await send(body)
         except Conflict:
-            recorded = await self._listed_input(id, body["input"])
+            recorded = await self._listed_input(body.get("id"), body["input"])
             # Version 0.2.0 and untyped callers also record the unset fields of a model.
             other = input if recorded is None else recorded
             if encode(other) == encode(body["input"]):
                 raise
             started = await send(body | {"input": other})
-        return Run(self, started["id"], decode)
+        return str(started["id"])
 
     async def _listed_input(self, id: str | None, input: object) -> object:
         """Returns a run's input, if it differs from this one only in which of its defaults were set."""

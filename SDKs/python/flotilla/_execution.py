@@ -20,6 +20,7 @@ from .errors import FlotillaError, RunCancelled, TimedOut, WorkflowCodeError, Wr
 
 if TYPE_CHECKING:
     from ._attempts import Invocation
+    from ._handlers import Handlers
     from ._host import Host
     from ._workflows import RunInfo, Workflow
 
@@ -43,13 +44,21 @@ class Execution(WorkflowLoop):
 
     info: "RunInfo"
     workflow: "Workflow[Any, Any]"
+    #: The options of `BEGIN`.
+    facts: dict[str, Any]
+    handlers: "Handlers | None" = None
+    #: A handler's failure has cancelled the function's scope, in which only shielded calls still run.
+    is_abandoned = False
+    turn_flags = 0
+    #: Gets the error of the function, or None, when its outcome goes to the engine.
+    observe_end: Callable[[BaseException | None], None] | None = None
 
     def __init__(self, host: "Host", number: int) -> None:
         super().__init__()
         self.host = host
         self.number = number
-        #: The events of the next turn: kind, flags, call, scope, name and payload.
-        self.events: list[tuple[int, int, int, int, bytes, bytes]] = []
+        #: The events of the next turn: kind, flags, call, scope, name, options and payload.
+        self.events: list[tuple[int, int, int, int, bytes, bytes, bytes]] = []
         self.calls: dict[int, Call | Timer] = {}
         #: What the open steps and the registered undo steps run.
         self.invocations: dict[int, Invocation] = {}
@@ -109,7 +118,7 @@ class Execution(WorkflowLoop):
     def turn(self, flags: int, payload: bytes) -> None:
         """Handles the events, and runs the function until all its tasks wait."""
         self.nanoseconds = int.from_bytes(payload, "little", signed=True)
-        self.is_replaying = bool(flags & frames.REPLAYING)
+        self.is_replaying, self.turn_flags = bool(flags & frames.REPLAYING), flags
         self.is_in_turn, self._first_cancel = True, None
         self._outer_error = sys.exception()
         self.run(self._turn)
@@ -130,19 +139,28 @@ class Execution(WorkflowLoop):
             self._start = None
         events, self.events = self.events, []
         held, self.is_held = len(self._ready) if self.is_held else 0, False
-        for kind, flags, number, owner, name, payload in events:
+        for kind, flags, number, owner, name, facts, payload in events:
             if kind <= frames.RETHROW:
                 if flags & frames.HEARD:
                     self.has_heard = True
                 if (call := self.calls.pop(number, None)) is not None:
                     call.resolve(kind, flags, name, payload)
+                elif self.handlers is not None:
+                    self.handlers.resolve(number, kind, payload)
             elif kind == frames.ENTER:
                 if isinstance(call := self.calls.get(owner), Call) and call.enter is not None:
                     call.enter_flags = flags
                     call.enter(number)
+                elif self.handlers is not None and number in self.handlers.waits:
+                    self._scopes[number] = self.handlers.enter(number, facts, payload)
             elif kind == frames.ABANDON:
                 if branch := self._scopes.get(number):
                     branch.cancel()
+                elif number == 0 and self.handlers is not None and self._main is not None:
+                    self.is_abandoned = True
+                    self._main.cancel()
+            elif kind == frames.CHECK and flags & frames.VALIDATE:
+                self.post(frames.CHECKED, number, payload=self.answer(flags, name.decode(), facts, payload))
             elif kind == frames.CHECK:
                 self._check(number, payload)
         # The task that has held the loop continues first.
@@ -185,14 +203,21 @@ class Execution(WorkflowLoop):
     def awaits_cancellation(self) -> bool:
         return not self.is_over and any(isinstance(call, Call) and call.branch.owed for call in self.calls.values())
 
+    def answer(self, flags: int, name: str, facts: bytes, payload: bytes) -> bytes:
+        """Runs a query handler or a validator."""
+        if flags & frames.VALIDATE and self.handlers is not None:
+            return self.handlers.verdict(name, facts, payload)
+        return self.queries[name](payload)
+
     def _check(self, number: int, payload: bytes) -> None:
         problem, call = "", self.calls.get(number)
+        receiver = call if isinstance(call, Call) else self.handlers.waits.get(number) if self.handlers else None
         if isinstance(call, Call) and call.look is not None:
             if call.look() is None:
                 problem, self.conditions[number] = "it is false again", call.look
-        elif isinstance(call, Call) and call.decode is not None:
+        elif receiver is not None and receiver.decode is not None:
             try:
-                convert(call.decode, parse(_field_sets.unlisted(payload)))
+                convert(receiver.decode, parse(_field_sets.unlisted(payload)))
             except (ValueError, RecursionError) as error:
                 problem = str(error) or "it does not decode"
         self.post(frames.CHECKED, number, payload=problem.encode(errors="replace"))
@@ -206,11 +231,14 @@ class Execution(WorkflowLoop):
         # These form cycles, and the collector should not be needed to free a run's values.
         for raiser in self._raisers:
             self._last_errors += _tracebacks.errors_of(raiser())
+        if self.handlers is not None and self.handlers.failure is not None:
+            self._last_errors.append(self.handlers.failure)
         _tracebacks.clear_locals(self._last_errors)
         self._last_errors, self.cleaning, self._leftovers = [], [], None
         for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes):
             table.clear()
         self._main = self._start = self.continuation = self._own_error = self._interruption = None
+        self.handlers = self.observe_end = None
 
     # Calls
 
@@ -232,6 +260,9 @@ class Execution(WorkflowLoop):
                 self._first_cancel = len(self.host.output)
             self.host.output.append(frames.pack(kind, number, scope, self.number, flags, name, options, payload))
             if self.trace is not None and kind != frames.CHECKED and kind != frames.THROW:
+                if kind in (frames.CHILD, frames.SIGNAL):
+                    # The engine does not compare headers either, which may hold the ID of a span.
+                    options = encode({key: item for key, item in parse(options).items() if key != "headers"})
                 shown = options if kind in _UNCOMPARED else options + payload
                 self.trace.append(f"{frames.name_of(kind)} {name} {shown.decode()}".strip())
 
@@ -415,11 +446,17 @@ class Execution(WorkflowLoop):
 
     async def ask(self, kind: int, name: str, options: bytes = b"", payload: bytes = b"") -> bytes:
         """Makes a call of the SDK's own, which leaves a task's cancellation to the next call."""
+        call = self.call_before_owed(kind, name, options, payload)
+        call.is_cancellable = False
+        return await call.reply()
+
+    def call_before_owed(self, kind: int, name: str = "", options: bytes = b"", payload: bytes = b"") -> Call:
+        """Like `call`, but it does not raise a cancellation that an earlier call has delayed."""
         branch = self.branch()
         owed, branch.owed = branch.owed, 0
         call = self.call(kind, name, options, payload)
-        branch.owed, call.is_cancellable = owed, False
-        return await call.reply()
+        branch.owed = owed
+        return call
 
     # Refusals
 
@@ -519,10 +556,14 @@ class Execution(WorkflowLoop):
         if branch is self._main:
             self.pause_if_refused(problem := outcome_of(branch))
             self.pause_if_bug(problem, is_thrown_next=not self.branches)
+            if self.handlers is not None and self.branches:
+                self.handlers.close()
         else:
             # After `exception()`, asyncio would not log an error that nothing retrieves.
             self.pause_if_bug(branch._exception)
             self.note_error(branch._exception)
+            if self.handlers is not None and (scope := self.handlers.branch_ended(branch)):
+                del self._scopes[scope]
             if self.continuation is not None and branch in self.continuation.callers and self._main is not None:
                 self.cancel_leftover(self._main)
         if branch is self._main or self._leftovers is not None:
@@ -546,26 +587,31 @@ class Execution(WorkflowLoop):
             for branch in leftovers:
                 self.cancel_leftover(branch)
         if not self.branches and self._main is not None and not self._is_silent and self._interrupt is None:
-            self._report(self._main)
+            problem = self._report(self._main)
             self._is_silent = True
+            if self.observe_end is not None:
+                self.observe_end((self.handlers.failure if self.handlers else None) or problem)
 
     def cancel_leftover(self, branch: Branch) -> None:
         if self.continuation is None or not self.continuation.is_unwinding(branch):
             branch.cancel_after_cleanup()
 
-    def _report(self, main: Branch) -> None:
+    def _report(self, main: Branch) -> BaseException | None:
+        """Ends the function's scope, and returns its error."""
         problem = outcome_of(main)
         if self.continuation is not None:
             if isinstance(problem, Exception) and not self.is_replaying:
                 log.error(
                     "the cleanup of workflow %s (%s) has failed", self.info.workflow, self.info.id, exc_info=problem
                 )
-            return self.post(frames.EXIT, payload=encode(None))
+            self.post(frames.EXIT, payload=encode(None))
+            return None
         if problem is None:
             problem = main.missed_cancellation
         if problem is None:
             try:
-                return self.post(frames.EXIT, payload=self.workflow._output.lenient.encode(main.result()))
+                self.post(frames.EXIT, payload=self.workflow._output.lenient.encode(main.result()))
+                return None
             except FlotillaError as error:
                 problem = error
         # A cancelled child raises `RunCancelled` too.
@@ -575,6 +621,7 @@ class Execution(WorkflowLoop):
             log.error("workflow %s (%s) has failed", self.info.workflow, self.info.id, exc_info=problem)
             self.host.remember_failure(self.info.id, problem)
         self.leave(self.root, problem)
+        return problem
 
 
 def outcome_of(branch: Branch) -> BaseException | None:

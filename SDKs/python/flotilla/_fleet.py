@@ -6,7 +6,7 @@ from typing import Any, Literal
 
 from ._encoding import Duration, duration, moment, present, seconds
 from ._session import Document, Session, members, path
-from ._workflows import StartOptions, Workflow, identify, input_codec
+from ._workflows import StartOptions, Workflow, identify, input_of
 from .errors import Conflict, InvalidInput, NotFound
 
 
@@ -44,10 +44,11 @@ class FleetRequests(Session):
         options: StartOptions | None = None,
     ) -> Document:
         """Creates or replaces a schedule. Without `version`, each firing starts the newest version."""
+        codec, input = input_of(workflow, version, input)
         body = present(
             workflow=identify(workflow, None)[0],
             version=version,
-            input=input_codec(workflow, version).plain(input, is_internal=True),
+            input=codec.plain(input, is_internal=True),
             cron=cron,
             everySeconds=_whole_seconds(every),
             timeZone=time_zone,

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from . import _attempts, _failures, _foreign, _greenlets, _guard, _reloaders, _subtasks
+from . import _attempts, _failures, _foreign, _greenlets, _guard, _interceptors, _reloaders, _subtasks
 from . import _frames as frames
 from ._connection import Connection
 from ._decoding import parse
@@ -49,8 +49,11 @@ def _warn_of_decimal_settings() -> None:
 class Host(Connection):
     """A connection that also runs the application's code."""
 
-    def __init__(self, definitions: Iterable[Definition], threads: int) -> None:
+    def __init__(
+        self, definitions: Iterable[Definition], threads: int, interceptors: Iterable[_interceptors.Interceptor]
+    ) -> None:
         super().__init__()
+        self.interceptors = tuple(interceptors)
         # Empty, because the caller that opens a node may be serving a request.
         self.context = contextvars.Context()
         self.threads = Threads(threads)
@@ -96,7 +99,7 @@ class Host(Connection):
         target = self._executions.get(execution)
         if frames.VALUE <= kind <= frames.CHECK:
             if target is not None:
-                target.events.append((kind, flags, call, scope, name, payload))
+                target.events.append((kind, flags, call, scope, name, options, payload))
         elif kind == frames.TURN:
             if target is not None:
                 target.turn(flags, payload)
@@ -124,9 +127,8 @@ class Host(Connection):
                 work.recall()
         elif kind == frames.QUERY:
             if target is not None:
-                target.run(
-                    lambda: self._handle_now(call, lambda: target.queries[name.decode()](payload), is_query=True)
-                )
+                answer = functools.partial(target.answer, flags, name.decode(), options, payload)
+                target.run(lambda: self._handle_now(call, answer, is_query=True))
             else:
                 self.send(frames.pack(frames.FAILED, call, payload=_GONE))
         elif kind == frames.INVOKE:
@@ -153,7 +155,11 @@ class Host(Connection):
         execution.has_failed = facts.get("hasFailed", False)
         execution.is_upgraded, execution.patches = facts.get("isUpgraded", True), facts.get("patches")
         info = RunInfo(facts["workflowId"], facts["runId"], name, facts["version"], facts["execution"])
-        execution.begin(info, functools.partial(self._workflows[name, info.version]._run, payload))
+        execution.facts = vars(info)["_facts"] = facts
+        start = functools.partial(self._workflows[name, info.version]._run, payload)
+        if self.interceptors:
+            start = functools.partial(_interceptors.around, execution, "workflow", name, start)
+        execution.begin(info, start)
         if self.observe is not None:
             self.observe(execution)
 

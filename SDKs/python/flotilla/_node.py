@@ -8,6 +8,7 @@ from ._client import Client
 from ._decoding import parse
 from ._encoding import Duration, duration, encode
 from ._host import Definition
+from ._interceptors import Interceptor
 from ._session import Document, Session, addresses
 
 
@@ -39,6 +40,7 @@ class Node(Client):
         stall_timeout: Duration | None = None,
         replay_always: bool = False,
         strict_replay: bool = False,
+        interceptors: Iterable[Interceptor] = (),
         **settings: object,
     ) -> None:
         # The application may change its working directory while the node runs.
@@ -51,6 +53,7 @@ class Node(Client):
             | settings,
             definitions,
             threads,
+            interceptors,
             exclusive=exclusive,
             evictAfter=duration(evict_after),
             stallTimeout=duration(stall_timeout),
@@ -122,9 +125,12 @@ class WorkflowWorker(Client):
         grace_period: Duration | str | None = None,
         reconnect_window: Duration | str | None = None,
         stall_timeout: Duration | None = None,
+        interceptors: Iterable[Interceptor] = (),
         **settings: object,
     ) -> None:
         named = {"join": addresses(join), "queue": queue, "build": build, "health": health, "concurrency": concurrency}
         for name, length in ("grace_period", grace_period), ("reconnect_window", reconnect_window):
             named[name] = length if isinstance(length, str) else duration(length)
-        Session.__init__(self, "worker", named | settings, definitions, threads, stallTimeout=duration(stall_timeout))
+        Session.__init__(
+            self, "worker", named | settings, definitions, threads, interceptors, stallTimeout=duration(stall_timeout)
+        )

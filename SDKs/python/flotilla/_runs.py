@@ -2,20 +2,22 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+import math
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Generic, TypeVar, overload
 
-from . import _failures
+from . import _failures, _headers
 from ._codec import ANY
 from ._decoding import Decoder, decoder, unchanged
-from ._encoding import Duration, present, seconds
+from ._encoding import Duration, duration, present, seconds
+from ._interceptors import outgoing
 from ._messages import Query, Signal, Update
 from ._records import Stream
 from ._saved_values import UNDECLARED
-from ._session import WAIT, Document, Session, decoded, path
-from ._typing import JSON, TypeForm, Value
+from ._session import WAIT, WAIT_SECONDS, Document, Session, decoded, path
+from ._typing import JSON, Reply, TypeForm, Value
 from .errors import FlotillaError, TimedOut
 
 T = TypeVar("T")
@@ -24,6 +26,7 @@ Out = TypeVar("Out")
 
 # This delays a timeout only if the cluster does not answer.
 _DESCRIBE_SECONDS = 0.1
+_ANSWER_SECONDS = 2.0
 
 
 @dataclass(frozen=True)
@@ -40,6 +43,44 @@ def signal_members(signal: Signal[Any] | str, value: object) -> tuple[str, Docum
     """Returns a signal's name, and the body of its request."""
     name, codec = (signal, UNDECLARED) if isinstance(signal, str) else (signal.name, signal._codec)
     return name, {"value": codec.plain(value, is_internal=True)}
+
+
+def _input(message: Update[Any, Any] | Query[Any, Any] | str, input: object) -> Document:
+    return {"input": UNDECLARED.plain(input, True) if isinstance(message, str) else message._sent(input)}
+
+
+def _is_answered(update: Document) -> bool:
+    return update["status"] in ("completed", "rejected")
+
+
+class UpdateHandle(Generic[T]):
+    """An update that was sent, by its ID. It is handled whether or not anything waits for it."""
+
+    def __init__(self, run: "Run[Any]", update: Update[Any, T] | str, id: str) -> None:
+        #: The update's ID.
+        self.id = id
+        self._run = run
+        self._name, self._output = (update, ANY) if isinstance(update, str) else (update.name, update._output)
+        self._answer: Document | None = None
+
+    def __repr__(self) -> str:
+        return f"<update {self.id} of run {self._run.id}>"
+
+    def _take(self, answer: Document) -> Document:
+        if answer["status"] == "rejected":
+            failure = answer["failure"]
+            raise _failures.exception({"code": "rejected", "message": failure["message"], "failure": failure})
+        self._answer = answer
+        return answer
+
+    async def result(self, *, timeout: Duration | None = None) -> T:
+        """Waits for the reply. Raises `Rejected`, or `TimedOut` after `timeout`."""
+        what, target = f"the reply to update '{self._name}'", self._run._path("updates", self._name)
+        answer = self._answer or self._take(
+            await self._run._wait(what, target, _is_answered, timeout, updateId=self.id)
+        )
+        output: T = decoded(self._output.decode, answer.get("output"), what)
+        return output
 
 
 class Run(Generic[Out]):
@@ -74,6 +115,23 @@ class Run(Generic[Out]):
         output: Out = decoded(self._decode, outcome.get("output"), f"the output of '{self.id}'")
         return output
 
+    async def _wait(
+        self, what: str, target: str, is_there: Callable[[Document], bool], timeout: Duration | None, **query: object
+    ) -> Document:
+        """The node measures the time, so a timeout of zero still gets what is there."""
+        left = math.inf if timeout is None else seconds(timeout)
+        try:
+            async with asyncio.timeout(None if timeout is None else left + _ANSWER_SECONDS) as limit:
+                while left >= 0:
+                    wait = duration(min(left, WAIT_SECONDS))
+                    if is_there(answer := await self._session._document("GET", target, wait=wait, **query)):
+                        return answer
+                    left -= WAIT_SECONDS
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        raise TimedOut(f"workflow '{self.id}' has not recorded {what} in time{await self._pause_note()}")
+
     async def _pause_note(self) -> str:
         with contextlib.suppress(FlotillaError, TimeoutError):
             async with asyncio.timeout(_DESCRIBE_SECONDS):
@@ -94,32 +152,92 @@ class Run(Generic[Out]):
         return error
 
     async def signal(
-        self, signal: Signal[T] | str, value: T, *, sender: str | None = None, number: int | None = None
+        self,
+        signal: Signal[T] | str,
+        value: T,
+        *,
+        sender: str | None = None,
+        number: int | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> None:
         """Sends a signal, and returns when it is durable. A repeat with the same `sender` and `number` is dropped."""
         name, body = signal_members(signal, value)
         if sender:
             body |= {"sender": sender, "number": 1 if number is None else number}
-        await self._session.request("POST", self._path("signals", name), body)
+        with outgoing(self._session._interceptors, "signal", name, self.id, headers) as call:
+            if headers := _headers.checked(call.headers if call else headers):
+                body["headers"] = headers
+            await self._session.request("POST", self._path("signals", name), body)
 
     @overload
-    async def update(self, update: Update[In, T], input: In, *, id: str | None = None) -> T: ...
+    async def update(
+        self, update: Update[In, T], input: In, *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> T: ...
     @overload
-    async def update(self, update: str, input: object = None, *, id: str | None = None) -> Any: ...
-    async def update(self, update: Update[Any, Any] | str, input: object = None, *, id: str | None = None) -> Any:
+    async def update(
+        self, update: Update[None, T], *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> T: ...
+    @overload
+    async def update(
+        self, update: str, input: object = None, *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> Any: ...
+    async def update(
+        self,
+        update: Update[Any, Any] | str,
+        input: object = None,
+        *,
+        id: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Any:
         """Sends an update, and waits for the reply. Raises `Rejected`. Updates are deduplicated by `id`."""
-        name, given, output = (
-            (update, UNDECLARED, ANY) if isinstance(update, str) else (update.name, update._codec, update._output)
-        )
-        target, body = self._path("updates", name), {"input": given.plain(input, True)} | present(id=id or None)
-        while True:
-            answer = await self._session.request("POST", target, body, query={"wait": WAIT})
-            body["id"] = answer["id"]
-            if answer["status"] == "completed":
-                return decoded(output.decode, answer.get("output"), f"the reply to update '{name}'")
-            if answer["status"] == "rejected":
-                failure = answer["failure"]
-                raise _failures.exception({"code": "rejected", "message": failure["message"], "failure": failure})
+        return await (await self._send_update(update, input, id, headers, waits=True)).result()
+
+    @overload
+    async def start_update(
+        self, update: Update[In, T], input: In, *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> UpdateHandle[T]: ...
+    @overload
+    async def start_update(
+        self, update: Update[None, T], *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> UpdateHandle[T]: ...
+    @overload
+    async def start_update(
+        self, update: str, input: object = None, *, id: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> UpdateHandle[Any]: ...
+    async def start_update(
+        self,
+        update: Update[Any, Any] | str,
+        input: object = None,
+        *,
+        id: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> UpdateHandle[Any]:
+        """Sends an update, and returns when it is durable. Raises `Rejected` if it is rejected by then."""
+        return await self._send_update(update, input, id, headers, waits=False)
+
+    async def _send_update(
+        self,
+        update: Update[Any, Any] | str,
+        input: object,
+        id: str | None,
+        headers: Mapping[str, str] | None,
+        waits: bool,
+    ) -> UpdateHandle[Any]:
+        handle = self.get_update(update, id or "")
+        target, body = self._path("updates", handle._name), _input(update, input)
+        with outgoing(self._session._interceptors, "update", handle._name, self.id, headers) as call:
+            body |= present(id=id or None, headers=_headers.checked(call.headers if call else headers))
+            while True:
+                answer = await self._session._document("POST", target, body, wait=WAIT if waits else "0s")
+                handle.id = body["id"] = answer["id"]
+                if _is_answered(answer):
+                    handle._take(answer)
+                if handle._answer or not waits:
+                    return handle
+
+    def get_update(self, update: Update[Any, Reply] | str, id: str) -> UpdateHandle[Reply]:
+        """Returns the handle of an update that was sent, without a request."""
+        return UpdateHandle(self, update, id)
 
     @overload
     async def query(self, query: Query[In, T], input: In | None = None) -> T: ...
@@ -127,10 +245,9 @@ class Run(Generic[Out]):
     async def query(self, query: str, input: object = None) -> Any: ...
     async def query(self, query: Query[Any, Any] | str, input: object = None) -> Any:
         """Returns the workflow's answer to a query."""
-        name, given, output = (
-            (query, UNDECLARED, ANY) if isinstance(query, str) else (query.name, query._codec, query._output)
-        )
-        answer = await self._session.request("POST", self._path("queries", name), {"input": given.plain(input, True)})
+        name, output = (query, ANY) if isinstance(query, str) else (query.name, query._output)
+        with outgoing(self._session._interceptors, "query", name, self.id):
+            answer = await self._session.request("POST", self._path("queries", name), _input(query, input))
         return decoded(output.decode, answer.get("output"), f"the answer to query '{name}'")
 
     @overload
@@ -150,6 +267,13 @@ class Run(Generic[Out]):
             if page["ended"]:
                 return
             after = page.get("next") or after
+
+    async def checkpoint(self, key: str, type: TypeForm[Value] = JSON, *, timeout: Duration | None = None) -> Value:
+        """Returns the last value under a key, or waits for the first. Raises `TimedOut` after `timeout`."""
+        decode, what = decoder(type), f"checkpoint '{key}'"
+        latest = await self._wait(what, self._path("checkpoints", key, "latest"), lambda each: "value" in each, timeout)
+        value: Value = decoded(decode, latest["value"], what)
+        return value
 
     async def checkpoints(self, key: str, type: TypeForm[Value] = JSON) -> list[Value]:
         """Returns all values that the run keeps under a key, oldest first."""

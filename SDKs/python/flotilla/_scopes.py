@@ -1,7 +1,6 @@
-"""Parts of a workflow function that the engine runs: compensation, shields and maps."""
+"""Parts of a workflow function that the engine runs: compensation and maps."""
 
 import contextvars
-import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from dataclasses import dataclass
 from types import TracebackType
@@ -16,7 +15,7 @@ from ._encoding import encode, options
 from ._execution import Execution, outcome_of, required, running
 from ._loop import Branch, Scope
 from ._records import patched
-from ._steps import Step
+from ._steps import AnyStep, Step
 from .errors import InvalidInput, RunCancelled, Unencodable, WrongState
 
 P = ParamSpec("P")
@@ -86,7 +85,7 @@ class Compensation:
             for number in self._undos:
                 execution.invocations.pop(number, None)
 
-    def undo(self, step: Step[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> None:
+    def undo(self, step: AnyStep[P], /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Registers a step that runs if the block raises.
 
         Without a retry policy or `at_most_once`, it is retried until it succeeds.
@@ -140,36 +139,6 @@ def compensating() -> Compensation:
     Before that, the tasks that the block has started are cancelled, and their running steps finish.
     """
     return Compensation()
-
-
-async def _await(awaitable: Awaitable[R]) -> R:
-    return await awaitable
-
-
-async def shield(cleanup: Awaitable[R]) -> R:
-    """Awaits cleanup that no cancellation interrupts. A cancellation reaches the next call after it."""
-    execution = running()
-    if execution is None:
-        return await cleanup
-    caller, context = execution.branch(), contextvars.copy_context()
-    context.run(is_shielded.set, True)
-    started: list[Branch] = []
-    owed, caller.owed = caller.owed, 0
-    call = execution.call(frames.SHIELD)
-    caller.owed, call.is_cancellable = owed, False
-    call.enter = lambda number: started.append(
-        execution.start_scope(number, call, _await(cleanup), context, caller.has_heard)
-    )
-    try:
-        await call.reply()
-    finally:
-        if not started and inspect.iscoroutine(cleanup):
-            cleanup.close()
-    if started[0].cancelled():
-        # This also delivers a cancellation that the shield has delayed.
-        raise caller.take_cancellation()
-    result: R = started[0].result()
-    return result
 
 
 @dataclass(frozen=True)

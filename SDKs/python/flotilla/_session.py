@@ -13,6 +13,7 @@ from ._decoding import Decoder, convert_output, parse
 from ._encoding import duration, encode, moment, options, present, warn
 from ._execution import running
 from ._host import Definition, Host
+from ._interceptors import Interceptor, checked
 from ._objects import Object
 from ._services import Service
 from ._termination import termination
@@ -31,7 +32,8 @@ _STRICT_FILTERS = frozenset(
 Document = dict[str, Any]
 
 #: How long one request waits for an outcome, before it is sent again.
-WAIT = "20s"
+WAIT_SECONDS = 20
+WAIT = f"{WAIT_SECONDS}s"
 
 
 def path(*segments: str) -> str:
@@ -98,12 +100,16 @@ class Session:
         settings: Mapping[str, object],
         definitions: Iterable[Definition] = (),
         threads: int = 64,
+        interceptors: Iterable[Interceptor] = (),
         **hello: object,
     ) -> None:
         self._definitions = list(definitions)
         for definition in self._definitions:
             if not isinstance(definition, Workflow | Object | Service):
                 raise TypeError(f"{definition!r} is not a workflow, an object or a service; steps need no registration")
+            if isinstance(definition, Workflow) and definition._bound is not None:
+                raise TypeError(f"{definition!r} has bound arguments; register the workflow itself")
+        self._interceptors = tuple(map(checked, interceptors))
         if threads < 1:
             raise InvalidInput(f"threads must be at least 1, not {threads}")
         self._threads = threads
@@ -125,7 +131,7 @@ class Session:
                 lists["services"].append(entry)
             else:
                 # An annotation that cannot decode fails now, and not in the first run.
-                _ = each._input.annotation.decode
+                _ = each._input.annotation.decode if each._input else each._arguments.decode
                 lists["workflows"].append(entry | present(strict=each.strict or None, pinned=each.pinned or None))
         return encode({"logLevel": level} | self._hello | lists)
 
@@ -138,7 +144,7 @@ class Session:
             raise execution.refusal("workflow code cannot open a node or a client; do that in a step")
         if self._host is not None and self._host.failure is None:
             raise AlreadyRunning("this node or client is already open")
-        host = Host(self._definitions, self._threads)
+        host = Host(self._definitions, self._threads, self._interceptors)
         self._prepare(host)
         host.open(self._introduce())
         self._host = host

@@ -8,7 +8,7 @@ import sys
 import types
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, overload
 
 from . import _cleanup, _defaults, _django, _dropped_calls, _field_sets, _refusals
 from . import _frames as frames
@@ -16,11 +16,13 @@ from ._annotations import Annotation
 from ._attempts import Invocation, NestedCalls, current
 from ._captures import cells_of
 from ._codec import Codec
+from ._continuation import is_shielded
 from ._encoding import Duration, duration, encode, options, present
 from ._execution import Execution, running
 from ._fingerprints import Describer
 from ._loop import Branch
 from ._records import patched, sleep
+from ._shield import shield
 from ._step_hazards import Hazards
 from ._unions import mix_up
 from ._wrappers import warn_if_wrapped
@@ -29,6 +31,7 @@ from .errors import FlotillaError, InvalidInput, RunCancelled
 P = ParamSpec("P")
 Q = ParamSpec("Q")
 R = TypeVar("R")
+T = TypeVar("T")
 
 # Histories from before these patches lack the cleanup steps that a cancellation has hit.
 _CLEANUP_PATCH = "flotilla.cleanup-after-cancellation"
@@ -62,6 +65,8 @@ class Retry:
     never: tuple[type[BaseException], ...] = ()
     #: Returns whether an exception may be retried.
     retry_if: Callable[[BaseException], bool] | None = None
+    #: Returns the delay that an exception asks for, or None for the backoff. `max_delay` and `jitter` do not apply.
+    retry_after: Callable[[BaseException], Duration | None] | None = None
 
     def __post_init__(self) -> None:
         if self.attempts is not None and self.attempts < 1:
@@ -83,6 +88,14 @@ class Retry:
         )
 
 
+class _TakesSelf(Protocol):
+    def __call__(_, /, self: Any, *args: Any, **kwargs: Any) -> Any: ...
+
+
+class _TakesCls(Protocol):
+    def __call__(_, /, cls: Any, *args: Any, **kwargs: Any) -> Any: ...
+
+
 class Step(Generic[P, R]):
     """A function whose outcome is recorded when a workflow awaits it.
 
@@ -90,6 +103,10 @@ class Step(Generic[P, R]):
     """
 
     def __init__(self, function: Callable[..., Any], name: str | None, retry: Retry | None, at_most_once: bool) -> None:
+        #: `staticmethod` or `classmethod`, if that decorator is below the step's.
+        self._method_kind: type | None = None
+        if isinstance(function, staticmethod | classmethod):
+            self._method_kind, function = type(function), function.__func__
         if not callable(function):
             raise TypeError(f"a step must be a function, not {function!r}; pass a name as name=")
         inner = function.func if isinstance(function, functools.partial) else function
@@ -139,14 +156,23 @@ class Step(Generic[P, R]):
         )
         return copy
 
+    # A type checker does not tell a descriptor the kind of its method, so the first parameter decides.
+    @overload
+    def __get__(self: _TakesCls, instance: object, owner: type | None = None, /) -> "_BoundStep[P, R]": ...
     @overload
     def __get__(self, instance: None, owner: type, /) -> Self: ...
     @overload
+    def __get__(self: _TakesSelf, instance: object, owner: type | None = None, /) -> "_BoundStep[P, R]": ...
+    @overload
     def __get__(
-        self: "Step[Concatenate[Any, Q], R]", instance: object, owner: type | None = None, /
-    ) -> "Step[Q, R]": ...
+        self: Callable[Concatenate[T, Q], Any], instance: T, owner: type | None = None, /
+    ) -> "_BoundStep[P, R]": ...
+    @overload
+    def __get__(self, instance: object, owner: type | None = None, /) -> Self: ...
     def __get__(self, instance: object, owner: type | None = None, /) -> Any:
-        if instance is None:
+        if self._method_kind is classmethod:
+            instance = owner or type(instance)
+        if instance is None or self._method_kind is staticmethod:
             return self
         bound = self._copy()
         bound.function = types.MethodType(self.function, instance)
@@ -244,6 +270,8 @@ class Step(Generic[P, R]):
         if running() is not execution:
             raise InvalidInput(f"step {self.name} was called by a workflow, but awaited outside it")
         execution.newest_step = None
+        if execution.is_abandoned and not is_shielded.get() and _is_in_cleanup(execution.branch()):
+            return await shield(self._record(execution, args, kwargs))
         if (branch := execution.branch()).owed and _cleanup.depth() > branch.owed_depth:
             return await self._record_before_owed(execution, args, kwargs)
         codec = self._result.codec_of_call(self.function, args)
@@ -302,7 +330,30 @@ class Step(Generic[P, R]):
         """Whether the current call has to run although it was the first to get the run's cancellation."""
         if self._retry is not None and self._retry.cancel_with_run:
             return False
-        return (_cleanup.is_running() or _cleanup.is_waiting(branch.cleans_for)) and await patched(_CLEANUP_PATCH)
+        return _is_in_cleanup(branch) and await patched(_CLEANUP_PATCH)
+
+
+if TYPE_CHECKING:
+
+    class _BoundStep(Step[..., R], Generic[P, R]):
+        """Drops the first parameter at the call. In `__get__`, mypy would lose the variables of a generic method."""
+
+        def __call__(
+            self: "_BoundStep[Concatenate[Any, Q], R]", *args: Q.args, **kwargs: Q.kwargs
+        ) -> Coroutine[Any, Any, R]: ...
+
+
+class AnyStep(Protocol[P]):
+    """A step or a bound one, by the parameters of its call."""
+
+    function: Callable[..., Any]
+    _at_most_once: bool
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Any: ...
+
+
+def _is_in_cleanup(branch: Branch) -> bool:
+    return _cleanup.is_running() or _cleanup.is_waiting(branch.cleans_for)
 
 
 def _can_await(frame: types.FrameType) -> bool:

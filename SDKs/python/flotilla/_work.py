@@ -66,6 +66,8 @@ class Work:
     owner = 0
     #: A pool or a thread was refused to the function, because the interpreter is exiting.
     refusal_at_exit: RuntimeError | None = None
+    #: The options of its `FAILED` frame.
+    failure_options = b""
     _is_queued = False
     _is_abandoned = False
     _function: Callable[[], Any]
@@ -263,7 +265,7 @@ class Work:
         """Answers with an error."""
         flags = (frames.PERMANENT if is_permanent else 0) | (frames.ABANDONED if self._is_abandoned else 0)
         payload = _failures.describe_work(_failures.decisive(problem))
-        self.answer(frames.pack(frames.FAILED, self.number, flags=flags, payload=payload))
+        self.answer(frames.pack(frames.FAILED, self.number, flags=flags, options=self.failure_options, payload=payload))
 
     def answer(self, frame: bytes) -> None:
         """Sends the answer, unless there has been one."""

@@ -304,13 +304,13 @@ async def test_imports_logging_and_allowed_io_work_in_workflow_code(
 
 
 async def test_mistakes_in_definitions_are_reported_at_once() -> None:
-    async def two(a: int, b: int) -> None: ...
+    def two(state: Any, a: int, b: int) -> None: ...
 
     async def opaque(lock: threading.Thread) -> None: ...
 
     untyped: Any = flotilla.workflow
     with pytest.raises(TypeError, match="only one input"):
-        untyped(two)
+        flotilla.Object("pair", 0).method(two)
     with pytest.raises(TypeError, match="async def"):
         untyped(lambda: None)
     with pytest.raises(TypeError, match="steps need no registration"):

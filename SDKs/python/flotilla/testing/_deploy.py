@@ -5,6 +5,7 @@ from typing import Any
 
 from .._encoding import present
 from .._host import Definition
+from .._interceptors import Interceptor
 from .._services import Service
 from .._session import Document, Session, addresses
 from .._workflows import Workflow, identify
@@ -29,6 +30,7 @@ async def check_deploy(
     certs: object = None,
     types: Iterable[Workflow[Any, Any] | str] | None = None,
     sample: int | None = None,
+    interceptors: Iterable[Interceptor] = (),
 ) -> Document:
     """Replays a fleet's open runs against this code. No step runs, and no run changes. Raises `UnsafeDeploy`.
 
@@ -39,7 +41,8 @@ async def check_deploy(
         types = [types]
     names = None if types is None else [identify(each, None)[0] for each in types]
     replayed = [each for each in definitions if not isinstance(each, Service)]
-    async with Session("client", {"join": addresses(join), "token": token, "certs": certs}, replayed) as session:
+    settings = {"join": addresses(join), "token": token, "certs": certs}
+    async with Session("client", settings, replayed, interceptors=interceptors) as session:
         result: Document = await session.request("POST", "/host/check-deploy", present(types=names, sample=sample))
     if result["findings"]:
         raise UnsafeDeploy(result["report"], result["findings"])

@@ -6,10 +6,12 @@ import os
 import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from .._encoding import warn
 from .._execution import Execution
 from .._host import Definition, Host
+from .._interceptors import Interceptor
 from .._session import Document, Session
 from .._workflows import Workflow
 from . import _state
@@ -30,8 +32,8 @@ class Recording(NamedTuple):
 
 
 class _Replayer(Session):
-    def __init__(self, definitions: Iterable[Definition]) -> None:
-        super().__init__("replay", {}, definitions)
+    def __init__(self, definitions: Iterable[Definition], interceptors: Iterable[Interceptor]) -> None:
+        super().__init__("replay", {}, definitions, interceptors=interceptors)
         self._trace: list[str] = []
         self._snapshots: list[_state.Snapshot] = []
         self._has_failed = False
@@ -64,29 +66,40 @@ class _Replayer(Session):
             raise ReplayMismatch(f"workflow {run['type']} ({run['id']}) does not replay: {problem}")
 
 
-async def check(definitions: Iterable[Definition], recordings: Iterable[Recording]) -> None:
+async def check(
+    definitions: Iterable[Definition], recordings: Iterable[Recording], interceptors: Iterable[Interceptor] = ()
+) -> None:
     """Raises `ReplayMismatch` for the first recording that does not replay."""
-    async with _Replayer(definitions) as replayer:
+    async with _Replayer(definitions, interceptors) as replayer:
         for recording in recordings:
             await replayer.check(recording)
 
 
-async def replay(definitions: Iterable[Definition], *histories: Document | str | os.PathLike[str]) -> None:
+async def replay(
+    definitions: Iterable[Definition],
+    *histories: Document | str | os.PathLike[str],
+    interceptors: Iterable[Interceptor] = (),
+) -> None:
     """Checks that the code can continue recorded runs. No step runs. Raises `ReplayMismatch`.
 
     A history is the result of `Run.history`, or the path of a file with that JSON.
     """
     documents = [each if isinstance(each, dict) else json.loads(Path(each).read_bytes()) for each in histories]
-    await check(definitions, [Recording(document, []) for document in documents])
+    await check(definitions, [Recording(document, []) for document in documents], interceptors)
 
 
-def _location(workflow: Workflow[Any, Any]) -> tuple[str, str] | None:
-    module = workflow.function.__module__
+def _location(function: object) -> tuple[str, str] | None:
+    module = getattr(function, "__module__", "")
     names = vars(sys.modules[module]) if module in sys.modules and module != "__main__" else {}
-    return next(((module, name) for name, value in names.items() if value is workflow), None)
+    return next(((module, name) for name, value in names.items() if value is function), None)
 
 
-async def check_with_hash_seed(definitions: Iterable[Definition], recordings: Sequence[Recording], seed: int) -> None:
+async def check_with_hash_seed(
+    definitions: Iterable[Definition],
+    recordings: Sequence[Recording],
+    seed: int,
+    interceptors: Iterable[Interceptor] = (),
+) -> None:
     """Replays in a new interpreter, whose sets of strings have another order. It skips workflows it cannot import."""
     located = {
         (each.name, each.version): location
@@ -100,6 +113,9 @@ async def check_with_hash_seed(definitions: Iterable[Definition], recordings: Se
     ]
     if not recordings:
         return
+    hooks = [_location(each) for each in interceptors]
+    if None in hooks:
+        return warn("hash_seed has no effect, because an interceptor is not at the top level of a module")
     process = await asyncio.create_subprocess_exec(
         # Without -P, the working folder would come before this process's path.
         *[sys.executable, "-P", "-m", "flotilla.testing._rehash"],
@@ -108,7 +124,7 @@ async def check_with_hash_seed(definitions: Iterable[Definition], recordings: Se
         stderr=asyncio.subprocess.PIPE,
     )
     try:
-        _, problem = await process.communicate(json.dumps([list(located.values()), recordings]).encode())
+        _, problem = await process.communicate(json.dumps([list(located.values()), hooks, recordings]).encode())
     finally:
         if process.returncode is None:
             process.kill()

@@ -11,6 +11,7 @@ from .._decoding import parse
 from .._encoding import Duration, duration, present
 from .._execution import Execution
 from .._host import Definition, Host
+from .._interceptors import Interceptor
 from .._session import Document, Session
 from .._steps import Step
 from .._workflows import RunInfo
@@ -42,6 +43,7 @@ class Simulation(Client):
         hash_seed: int | None = None,
         evict_after: Duration | None = None,
         replay_always: bool = False,
+        interceptors: Iterable[Interceptor] = (),
         **settings: object,
     ) -> None:
         #: Decides the simulation's random choices. It is random itself if it was given as None.
@@ -51,6 +53,7 @@ class Simulation(Client):
             "simulation",
             settings,
             definitions,
+            interceptors=interceptors,
             seed=self.seed,
             nodes=nodes,
             skipsTime=skips_time,
@@ -77,9 +80,9 @@ class Simulation(Client):
         finally:
             await self.close()
         if recordings:
-            await check(self._definitions, recordings)
+            await check(self._definitions, recordings, self._interceptors)
             if self._hash_seed is not None:
-                await check_with_hash_seed(self._definitions, recordings, self._hash_seed)
+                await check_with_hash_seed(self._definitions, recordings, self._hash_seed, self._interceptors)
 
     async def _recordings(self) -> list[Recording]:
         if not self._traces or self._opened().failure is not None:
