@@ -157,6 +157,8 @@ def _tag(library: Path) -> str:
 def _metadata() -> dict[str, str]:
     """Returns the files of the .dist-info folder that do not depend on the engine's build."""
     url = release_metadata.project_url()
+    extras = PROJECT["optional-dependencies"]
+    optional = [f'{package}; extra == "{extra}"' for extra, packages in extras.items() for package in packages]
     fields = {
         "Metadata-Version": ["2.4"],
         "Name": [PROJECT["name"]],
@@ -169,7 +171,8 @@ def _metadata() -> dict[str, str]:
         "Project-URL": [f"Source, {url}"] if url else [],
         "Classifier": PROJECT["classifiers"],
         "Requires-Python": [PROJECT["requires-python"]],
-        "Requires-Dist": PROJECT["dependencies"],
+        "Requires-Dist": PROJECT["dependencies"] + optional,
+        "Provides-Extra": list(extras),
         "Description-Content-Type": ["text/markdown"],
     }
     header = "".join(f"{name}: {value}\n" for name, values in fields.items() for value in values)
