@@ -9,6 +9,7 @@ import sys
 from typing import Any
 
 import branch_workflows
+import handler_workflows
 import message_workflows
 import order_workflows
 import portable_workflows
@@ -22,7 +23,14 @@ async def main(role: str, words: list[str]) -> None:
     for word in words:
         name, equals, value = word.removeprefix("--").partition("=")
         settings[name] = value if equals else True
-    modules = (branch_workflows, message_workflows, order_workflows, portable_workflows, step_workflows)
+    modules = (
+        branch_workflows,
+        handler_workflows,
+        message_workflows,
+        order_workflows,
+        portable_workflows,
+        step_workflows,
+    )
     definitions = [
         each
         for module in modules
