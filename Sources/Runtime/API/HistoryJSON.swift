@@ -110,6 +110,7 @@ extension WorkflowHistory {
             workflowID: try run.text("id"), runID: runID, type: try run.text("type"),
             version: UInt32(clamping: try run.number("version")), status: status, startedAt: try run.time("startedAt"))
         if run.has("finishedAt") { info.finishedAt = try run.time("finishedAt") }
+        if run.has("execution") { info.execution = .init(clamping: try run.number("execution")) }
         if run.has("parent") { info.parent = try run.text("parent") }
         if run.has("owner") { info.owner = NodeID(try run.number("owner")) }
         guard let events = document["events"] else { throw HistoryField.error("has no events") }

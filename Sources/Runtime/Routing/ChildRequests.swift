@@ -55,10 +55,12 @@ package struct CancelChild: RunRequest {
     package static let name = "cancelChild"
     package var id: String
     package var parent: RunID
+    /// Whether a retry of the cancelled caller brings the child back.
+    var mayBeRetried: Bool
 
     package var subject: String? { id }
     package func perform(on engine: WorkflowEngine) async throws -> Nothing {
-        try await engine.cancelChild(id, of: parent)
+        try await engine.cancelChild(id, of: parent, mayBeRetried: mayBeRetried)
         return Nothing()
     }
 }

@@ -189,7 +189,7 @@ extension StepKey {
     package var isReplayState: Bool {
         guard InnerKey.isInner(self) else { return false }
         return self == .fingerprintSalt || name.text.utf8.starts(with: Self.fixedPrefix.utf8) || self == .ignoredInput
-            || self == .joiningSagas || isWritePositions
+            || self == .joiningSagas || isWritePositions || self == StartFacts.key
             || self == Run.baselineKey || name == Run.droppedRecordsName
             || name.text.utf8.starts(with: Self.parentPrefix.utf8) || ReplayMarker(self) != nil
     }

@@ -2,6 +2,7 @@ import FlotillaRaft
 import FlotillaValues
 
 extension Run {
+    static let cancelledByParent = "its parent has cancelled it"
     static let warningsMax = 20
     package static let droppedCancellationWarning =
         "the function has caught its cancellation and continued as new; unless that is intended, terminate the run, and "
@@ -9,7 +10,7 @@ extension Run {
 
     private var relationWarnings: [String] {
         if status == .completed, let parent = relations?.parent, !InternalID.isInternal(parent.workflowID) {
-            if relations?.isClosedByParent == true {
+            if relations?.isClosedByParent == true, cancellation?.reason != Self.cancelledByParent {
                 return ["it has completed, but its parent ended without that result, and has not compensated for it"]
             }
             if cancellation != nil {

@@ -38,7 +38,9 @@ extension WorkflowHistory {
 
     /// Whether some of it could not be read where it was asked for.
     package var isUnreadable: Bool {
-        ([input, output] + events.map(\.value)).contains { $0.map(PayloadCoding.isUnreadable) ?? false }
+        ([input, output, headers?.payload] + events.map(\.value)).contains {
+            $0.map(PayloadCoding.isUnreadable) ?? false
+        }
     }
 }
 

@@ -55,7 +55,9 @@ extension NodeGroupAccess: OutboxAccess {
             let started = try await router.start(start, id: id)
             return DeliveryOutcome(runID: started.runID)
         case .closeChild where delivery.message.cancelsChild:
-            _ = try await router.perform(CancelChild(id: id, parent: delivery.runID), on: id)
+            let mayBeRetried = delivery.message.step.map(ChildKey.isCancelWithCaller) == true
+            _ = try await router.perform(
+                CancelChild(id: id, parent: delivery.runID, mayBeRetried: mayBeRetried), on: id)
         case .closeChild(let policy):
             let isUpgraded = core.featureLevel.agreed >= FeatureLevel.release4
             let request = CloseChild(

@@ -54,7 +54,13 @@ package enum ChildKey {
     }
     package static func isStart(_ step: StepKey) -> Bool { step.name.text.hasPrefix(prefix) }
     package static func isEnd(_ step: StepKey) -> Bool { step.name.text.utf8.starts(with: endPrefix.utf8) }
-    package static func cancel(_ id: String) -> String { "$cancel/" + id }
+    private static let withCallerPrefix = "$cancel/$with caller/"
+    package static func cancel(_ id: String, withCaller: Bool) -> String {
+        (withCaller ? withCallerPrefix : "$cancel/") + id
+    }
+    package static func isCancelWithCaller(_ step: StepKey) -> Bool {
+        step.name.text.utf8.starts(with: withCallerPrefix.utf8)
+    }
     package static func isCancel(_ step: StepKey) -> Bool { step.name.text.utf8.starts(with: "$cancel/".utf8) }
     /// The second start of a child whose default ID another run has.
     package static func restart(of child: StepKey) -> StepKey { StepKey(child.name.text + "/$again", child.occurrence) }

@@ -107,6 +107,7 @@ extension ForkRun: ReplicatedOperation {
         var run = source.forked(before: moment, with: start, sequence: state.startCount, at: context.time)
         if context.featureLevel >= FeatureLevel.release4 {
             run.inheritReplayState(of: source, before: moment)
+            run.steps.insert(StartFacts(of: source, id: origin.source.workflowID).record, for: StartFacts.key)
             run.inheritPositions(archive, before: moment, context)
             run.inheritChildren(of: source, origin.source, before: moment, context)
             if let messages = source.messages {

@@ -23,6 +23,8 @@ package struct BranchScope: Sendable {
     package var headers: [String: String] = [:]
     /// Set inside the handler of a signal or an update.
     var isInHandler = false
+    /// Set during the start of a child that is cancelled with its caller.
+    var cancelsChild = false
 
     func name(_ name: String) -> String { prefix.isEmpty ? name : prefix + name }
 

@@ -42,24 +42,27 @@ extension WorkflowContext {
         var started: ChildWorkflow<Output>
         do {
             // A start that is on its way cannot be withdrawn, so the branch's cancellation waits for it.
-            started = try await execution.inTask(on: execution.executor, start, onCancel: { _ in })
+            started = try await BranchScope.with(
+                { $0.cancelsChild = true },
+                { try await execution.inTask(on: execution.executor, start, onCancel: { _ in }) })
         } catch {
             if execution.isCancelled, execution.isCancellation(error) { execution.noteObservation() }
             throw error
         }
+        started.cancelsWithCaller = true
         guard !Task.isCancelled else {
-            _ = try await execution.cancelChild(started.key, id: started.workflowID, after: CancellationError())
+            // This cancels the child. A hosted function would not ask for its result.
+            _ = try await started.result()
             throw CancellationError()
         }
-        started.cancelsWithCaller = true
         return started
     }
 }
 
 extension RunExecution {
-    fileprivate func cancelChild(_ id: String) async throws {
+    func cancelChild(_ id: String, withCaller: Bool = false) async throws {
         try checkOutsideStep("the cancellation of child '\(id)'")
-        let step = count(ChildKey.cancel(id), counter: .steps)
+        let step = count(ChildKey.cancel(id, withCaller: withCaller), counter: .steps)
         let message = OutboxMessage(workflowID: id, content: .closeChild(.cancel), step: step, createdAt: 0)
         do {
             _ = try await shielded { try await outcome(of: message, step) }
@@ -68,9 +71,9 @@ extension RunExecution {
         }
     }
 
-    fileprivate func cancelChild(_ child: StepKey, id: String, after error: any Error) async throws -> WorkflowOutcome {
+    private func cancelChild(_ child: StepKey, id: String, after error: any Error) async throws -> WorkflowOutcome {
         // A bug in a replay also cancels branches, so the request is checked like an undo step.
-        try await BranchScope.with({ $0.handledError = error }, { try await cancelChild(id) })
+        try await BranchScope.with({ $0.handledError = error }, { try await cancelChild(id, withCaller: true) })
         return try await shielded { try await end(of: child, id: id) }
     }
 

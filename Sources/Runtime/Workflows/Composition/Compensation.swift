@@ -17,6 +17,7 @@ public final class CompensationScope: Sendable {
         var rank: UInt64 = 0
         /// Its arguments only name the item or the keyed step that it belongs to.
         var isClosure = true
+        var headers = BranchScope.current.headers
         var body: @Sendable (StepContext) async throws -> Void
     }
 
@@ -88,7 +89,8 @@ public final class CompensationScope: Sendable {
         let arguments = arguments ?? branch.flatMap(self.arguments(ofUndoIn:))
         add(
             Undo(
-                name: name, key: key, policy: retry, runs: runs, arguments: arguments, isClosure: isClosure, body: body)
+                name: name, key: key, policy: retry, runs: runs, arguments: arguments, isClosure: isClosure,
+                headers: branch?.headers ?? [:], body: body)
         )
     }
 
@@ -192,7 +194,7 @@ extension WorkflowContext {
             // The check for removed steps waits for the end of the history, which may lie among the undo steps.
             let isUnchecked = execution.enclosingStep == nil && execution.followsRelease4 && execution.hasRecordAhead
             do {
-                try await run(undo, after: cause)
+                try await withHeaders(undo.headers) { try await run(undo, after: cause) }
             } catch {
                 guard !execution.isOver, execution.semantics == .v2 || (error as? WorkflowError)?.code == .stepFailed
                 else { throw error }

@@ -166,7 +166,9 @@ extension RunExecution {
         var continuation = CompositionOperation.Continuation(
             run: address, type: WorkflowType(recorded.type.name, version: version ?? recorded.type.version),
             input: try environment.codec.encode(environment.recordedForm(of: input)), formerID: formerID, kept: kept)
-        continuation.headers = try RunHeaders(texts(of: recorded.headers))?.encoded(by: environment.codec)
+        continuation.headers = try recorded.headers.map {
+            RunHeaders(payload: try environment.codec.encode(readable($0.payload)))
+        }
         return continuation
     }
 

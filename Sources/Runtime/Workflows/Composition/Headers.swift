@@ -21,6 +21,6 @@ extension RunExecution {
 
     /// The headers of a child or a signal that the current branch sends.
     func outgoingHeaders() throws -> RunHeaders? {
-        try RunHeaders(BranchScope.current.headers)?.encoded(by: environment.codec)
+        try RunHeaders(BranchScope.current.headers, limit: RunHeaders.mergedBytesMax)?.encoded(by: environment.codec)
     }
 }

@@ -28,8 +28,9 @@ extension WorkflowEngine {
             [:])
     }
 
-    package func cancelChild(_ id: String, of parent: RunID) async throws {
-        try await proposing(.closeChild(workflowID: id, parent: parent, .cancel, isRequested: true))
+    package func cancelChild(_ id: String, of parent: RunID, mayBeRetried: Bool) async throws {
+        try await proposing(
+            .closeChild(workflowID: id, parent: parent, .cancel, mayBeRetried: mayBeRetried, isRequested: true))
     }
 
     /// Cancels a run for a bulk operation, or only announces that.

@@ -94,7 +94,6 @@ extension WorkflowContext {
             throw failure.map { execution.failure(ofHandler: $0, andFunction: error) } ?? error
         }
         if let failure { throw failure }
-        try await execution.rejectUnansweredUpdates()
         return result
     }
 

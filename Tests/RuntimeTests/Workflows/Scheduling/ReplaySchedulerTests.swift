@@ -154,7 +154,7 @@ import Testing
         waiter?.resume(throwing: CancellationError())
         await task.value
         let reply = scheduler.withLock { $0.add(RecordKey(.receipt, second), .wait, nil, isLast: true, nil) }
-        guard case .outcome(.receipt(.message(0, .value([1]), _)))? = reply else {
+        guard case .outcome(.receipt(.message(0, .value([1]), _, _)))? = reply else {
             Issue.record("the message is gone: \(String(describing: reply))")
             return
         }

@@ -148,7 +148,7 @@ struct ContinuationTests {
         var updates: [String] = []
         for ask in 0...2 as ClosedRange<UInt64> {
             guard
-                case .message(_, _, let id)? = try bench.apply([Self.take(ask, Self.updates)], epoch: 2).result?
+                case .message(_, _, let id, _)? = try bench.apply([Self.take(ask, Self.updates)], epoch: 2).result?
                     .messages?.receipt
             else { break }
             updates.append(id)

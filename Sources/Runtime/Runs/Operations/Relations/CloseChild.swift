@@ -72,7 +72,12 @@ extension RelationOperation.CloseChild: ReplicatedOperation {
         }
         // Its grace period ends it, and it may be compensating.
         if run.isTimedOut { return OperationResult(wasDone: true) }
-        if isRequested { return try state.control(workflowID, .cancel, reason: "its parent has cancelled it", context) }
+        if isRequested {
+            if mayBeRetried, run.cancellation == nil {
+                state.update(key) { $0.withRelations { ($0.isClosedByParent, $0.isKeptForParent) = (true, true) } }
+            }
+            return try state.control(workflowID, .cancel, reason: Run.cancelledByParent, context)
+        }
         let reason = "its parent has ended"
         var policy = policy
         state.cancelChildren(of: key, from: cancelsChildrenFrom)

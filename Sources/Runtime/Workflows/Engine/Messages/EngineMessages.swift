@@ -57,7 +57,7 @@ extension WorkflowEngine {
     {
         let deadline = environment.loop.now.advanced(by: timeout)
         try await namingErrors { [environment] in try await environment.client.barrier() }
-        return try await outcome(ofUpdate: updateID, name: name, of: id, until: deadline)
+        return try await outcome(ofUpdate: updateID, name: name, of: id, until: deadline, comparesName: true)
     }
 
     /// Returns the node that should validate a new update before it is sent, or nil if that has to wait for its receipt.
@@ -78,7 +78,10 @@ extension WorkflowEngine {
         }
     }
 
-    private func outcome(ofUpdate updateID: String, name: String, of id: String, until deadline: MonotonicTime?)
+    private func outcome(
+        ofUpdate updateID: String, name: String, of id: String, until deadline: MonotonicTime?,
+        comparesName: Bool = false
+    )
         async throws -> UpdateOutcome?
     {
         let key = RunKey(defaultNamespace, id)
@@ -87,7 +90,7 @@ extension WorkflowEngine {
             defer { environment.bells.giveBack(bell, for: key) }
             let found = try await namingErrors { [environment] in
                 try await environment.withMachine {
-                    UpdateLook($0.state.runs[key], Mailbox(.update, name), updateID)
+                    UpdateLook($0.state.runs[key], Mailbox(.update, name), updateID, comparesName: comparesName)
                 }
             }
             switch found {
@@ -205,7 +208,7 @@ private enum UpdateLook: Sendable {
     /// By an execution that is over.
     case forgotten
 
-    init(_ run: Run?, _ box: Mailbox, _ id: String) {
+    init(_ run: Run?, _ box: Mailbox, _ id: String, comparesName: Bool) {
         let sender = box.sender(id)
         guard let run, let messages = run.messages else {
             self = run == nil ? .removed : .unknown
@@ -219,7 +222,9 @@ private enum UpdateLook: Sendable {
             self = messages.senders[sender] == nil ? .unknown : .forgotten
             return
         }
-        if let reply = messages.messages[message]?.reply {
+        if message.name != box.text, comparesName {
+            self = .unknown
+        } else if let reply = messages.messages[message]?.reply {
             self = .replied(reply.content)
         } else {
             self = run.status.isFinished ? .unanswered(run.status) : .waits

@@ -95,24 +95,33 @@ extension RunExecution {
             if recorded.messages?.messages[message.key]?.reply == nil {
                 try checkEnd(ofHandler: message.prefix, after: error)
             }
+            state.withLock { $0.failures.noteRejection(error) }
             answer = .failure(WorkflowFailure(withCauseOf: error).mappingCause(environment.codec.encode))
         }
         if message.box.kind == .update { try await reply(to: message.key, answer) }
     }
 
-    /// An update stays unanswered, because an operator's retry may finish its handler. The run's end tells the sender.
+    /// An update stays unanswered if the run ends, because an operator's retry may finish its handler.
     private func noteInterruption(of message: StepKey, in box: Mailbox) {
-        if box.kind == .update { state.withLock { $0.handlers.unanswered.append(message) } }
+        if let reply = recorded.messages?.messages[message]?.reply {
+            if reply.content.failure != nil { claim(RecordKey(.reply, message)) }
+        } else if box.kind == .update {
+            state.withLock { $0.handlers.unanswered.append(message) }
+        }
         // After an error in the middle of a replay, the warning would outlast the rollback.
         guard recordAfterError == nil, followsRelease4 else { return }
         warn(ReplayMarker(.unfinished, RecordKey(.step, message)))
     }
 
-    /// Call this when a function continues without its handlers, so that no sender waits for the run's end.
-    func rejectUnansweredUpdates() async throws {
+    /// Call this when the function is idle. If it has continued without a handler, the sender must not wait for its end.
+    func rejectUnansweredUpdates() {
+        guard state.withLock({ !$0.handlers.unanswered.isEmpty }), !isDryRun, !cancel.isMade, mismatch == nil,
+            laterRecord == nil,
+            state.withLock({ $0.scheduler.calls.members.contains { $1.kind == .wait && $1.traits.listens } })
+        else { return }
         let failure = WorkflowFailure(WorkflowError(.rejected, "the handler was cancelled before it had finished"))
         for message in state.withLock({ exchange(&$0.handlers.unanswered, with: []) }) {
-            try await reply(to: message, .failure(failure))
+            submit(.message(.reply(address, message, .failure(failure))))
         }
     }
 

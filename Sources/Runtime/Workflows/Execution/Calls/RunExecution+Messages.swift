@@ -69,7 +69,9 @@ extension RunExecution {
             let verdict = try await verdict(on: receipt)
             let refusal = verdict == nil ? try await refusal(of: receipt, in: box, by: handler?.validator) : nil
             let received: Received<Value> = try accept(receipt, for: ask, in: box, verdict, refusal, isEarly: isEarly)
-            if case .rejected(let message, _) = received { try await untilRejected(message, in: box) }
+            if case .rejected(let message, _) = received {
+                try await handler == nil ? untilRejected(message, in: box) : passOver(message, in: box)
+            }
             return received
         case .cancelled: throw Self.cancelled
         case .outcome, .begin: throw unexpected(record)

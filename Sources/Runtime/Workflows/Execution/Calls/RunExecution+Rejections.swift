@@ -93,6 +93,15 @@ extension RunExecution {
         if semantics == .v2 { _ = try await schedule(box.rejection(of: message), .record) {} }
     }
 
+    /// The same for a handler. Nothing is delivered meanwhile, so that no other mailbox overtakes this one's next message.
+    func passOver(_ message: StepKey, in box: Mailbox) async throws {
+        let rejection = box.rejection(of: message)
+        guard recorded.outcome(of: rejection) == nil else { return claim(rejection) }
+        state.withLock { _ = $0.scheduler.expected.remove(rejection) }
+        // The receipt is recorded after the rejection.
+        try await withoutDeliveries { try await receiptsAreRecorded() }
+    }
+
     private func recordedRejection(of message: StepKey, in box: Mailbox) -> String? {
         guard box.kind == .update else { return recorded.attempts[.rejection(of: message)]?.failure.message }
         return recorded.messages?.messages[message]?.earlyRejection?.message

@@ -78,7 +78,14 @@ extension RunExecution {
         if options?.queue != nil, followsRelease4, recorded.type.name != scheduleTypeName {
             recordOnce(.queuedChildren)
         }
-        let outcome = try await outcome(of: message, step, policy)
+        let outcome: DeliveryOutcome
+        do {
+            outcome = try await self.outcome(of: message, step, policy)
+        } catch let error as WorkflowError where error.code == .cancelled && BranchScope.current.cancelsChild {
+            // The start may be in the outbox, which keeps the order of the two.
+            try await cancelChild(id, withCaller: true)
+            throw error
+        }
         guard let runID = outcome.runID else {
             throw WorkflowError(.undecodableResult, "the record of child '\(id)' has no run ID")
         }
@@ -103,7 +110,8 @@ extension RunExecution {
         async throws -> Output
     {
         try checkOutsideStep("a wait for child '\(child.workflowID)'")
-        let redo = RetryPlan(children: [child])
+        var redo = RetryPlan(children: [child])
+        if cancelsWithCaller { redo.steps = [StepKey(ChildKey.cancel(child.workflowID, withCaller: true), 0)] }
         let outcome: WorkflowOutcome
         do {
             outcome =
@@ -193,15 +201,12 @@ extension RunExecution {
         of message: OutboxMessage, _ step: StepKey, _ policy: ParentClosePolicy? = nil
     ) async throws -> DeliveryOutcome {
         let record = RecordKey(.step, step)
-        let reply = try await schedule(record, .wait) { [self] in
+        let send: @Sendable () -> Void = { [self] in
             wait(record, until: nil)
             guard recorded.relations?.number(of: step) == nil else { return }
             do { try recordOldSDKPatches() } catch { return fail(record, error) }
             do throws(WorkflowError) {
                 if message.options != nil { try environment.context.featureLevel.requireStartOptions(message.options) }
-                if message.headers != nil || message.cancelsChild {
-                    try environment.context.featureLevel.requireRelease4(for: "headers and cancellations of children")
-                }
             } catch {
                 // Recorded, so that a replay after the upgrade fails in the same way.
                 return submitFailure(failure(error, StepEffort(), nil), of: step)
@@ -213,6 +218,11 @@ extension RunExecution {
                     let error = (error as? Refused).map { WorkflowError(.outboxFull, $0.message) } ?? error
                     self.submitFailure(self.failure(error, StepEffort(), nil), of: step)
                 })
+        }
+        let reply = try await schedule(record, .wait) { [self] in
+            guard message.headers != nil || message.cancelsChild else { return send() }
+            // The interval lets a worker evict the run. It learns the feature level only with the next execution.
+            whenAllAreUpgraded(record, to: FeatureLevel.release4, every: .seconds(30), send)
         }
         if case .cancelled = reply { throw Self.cancelled }
         noteOutcome(of: step, in: BranchScope.current)

@@ -145,10 +145,13 @@ extension RunExecution {
     }
 
     /// Does what older members of the fleet do not know once there are none.
-    package func whenAllAreUpgraded(_ record: RecordKey, _ work: @escaping @Sendable () -> Void) {
-        guard environment.context.featureLevel.agreed < FeatureLevel.release2 else { return work() }
-        let next = environment.loop.wallNow.nanoseconds.addingReportingOverflow(Duration.seconds(1).clampedNanoseconds)
-        wait(record, until: next.partialValue) { self.whenAllAreUpgraded(record, work) }
+    func whenAllAreUpgraded(
+        _ record: RecordKey, to level: UInt32 = FeatureLevel.release2, every interval: Duration = .seconds(1),
+        _ work: @escaping @Sendable () -> Void
+    ) {
+        guard environment.context.featureLevel.agreed < level else { return work() }
+        let next = environment.loop.wallNow.nanoseconds.addingReportingOverflow(interval.clampedNanoseconds)
+        wait(record, until: next.partialValue) { self.whenAllAreUpgraded(record, to: level, every: interval, work) }
     }
 
     /// A moment from now, for what came too early.

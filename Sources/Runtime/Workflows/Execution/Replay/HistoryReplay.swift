@@ -89,6 +89,7 @@ package struct HistoryReplay {
         }
         run.semantics = semantics
         (run.headers, run.deeds) = (history.headers, history.deeds)
+        run.execution = max(1, UInt64(clamping: history.info.execution))
         if let id = history.info.parent {
             // A replay reads only the ID.
             let parent = RunRelations.Parent(workflowID: id, runID: run.runID, execution: 1, child: StepKey("", 0))

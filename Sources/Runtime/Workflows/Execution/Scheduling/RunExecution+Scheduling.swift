@@ -288,6 +288,7 @@ extension RunExecution: RunExecutorHost {
                 releaseReceipts(hasReplayed: state.withLock { $0.scheduler.calls.count > 0 })
             }
             if recorded.replayBaseline > .min { narrowBaseline() }
+            rejectUnansweredUpdates()
             watchIdlePosition()
             releaseAlarm()
             return false

@@ -34,6 +34,12 @@ struct FailureTrail {
 
     mutating func noteCall() { isLastUnanswered = false }
 
+    /// The sender of an update has got the error as its answer, so no retry redoes its causes.
+    mutating func noteRejection(_ error: any Error) {
+        if let index = index(of: error) { entries[index].redo = RetryPlan() }
+        isLastUnanswered = false
+    }
+
     var unansweredError: (any Error)? { isLastUnanswered ? entries.last?.error : nil }
 
     /// The body is told of a recorded failure as `error`.

@@ -87,4 +87,20 @@ import Testing
             #expect(try await simulation.status(of: "child") == .running)
         }
     }
+
+    @Test("a retry after the timeout brings the child back, and the next timeout cancels it again")
+    func retry() async throws {
+        let code = code { context, child in
+            _ = try await context.withTimeout(.seconds(10)) {
+                try await context.child(child, id: "child", input: NoInput(), cancelsWithCaller: true).result()
+            }
+        }
+        try await play(code) { simulation in
+            #expect(try await simulation.status(after: 40) == .failed)
+            try await simulation.control("run", .retry)
+            #expect(try await simulation.status(of: "child") == .running)
+            #expect(try await simulation.status(after: 40) == .failed)
+        }
+        #expect(world.effects == ["cleanup", "cleanup"])
+    }
 }

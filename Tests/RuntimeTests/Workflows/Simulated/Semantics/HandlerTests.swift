@@ -112,7 +112,7 @@ import Testing
             await simulation.advance(by: .seconds(2))
             try await simulation.signal("run", Semantics.proceed, 1)
             #expect(try await simulation.status() == .completed)
-            #expect(try await withdraw(60, simulation.node(1)) == "rejected 0")
+            #expect(try await withdraw(60, simulation.node(1)) == "wrongState 0")
             #expect(try await warnings(simulation).contains("the handler of update/withdraw#0 was cancelled"))
         }
     }
@@ -209,5 +209,54 @@ import Testing
             #expect(try await simulation.node(1).result(of: "run", as: [Int].self) == Array(0..<60))
             #expect(try await simulation.node(2).result(of: "run", Self.withdraw, updateID: "u4") == 5)
         }
+    }
+
+    @Test("a refused update lets no later message overtake the next update")
+    func order() async throws {
+        try await play(account()) { simulation in
+            try await simulation.control("run", .pause)
+            for amount in [101, 1] {
+                try await simulation.node(1).startUpdate("run", Self.withdraw, amount, updateID: "u\(amount)")
+            }
+            try await simulation.signal("run", Self.add, 0)
+            try await simulation.control("run", .resume)
+            await simulation.advance(by: .seconds(3))
+            #expect(try await check(account(), simulation) == [])
+        }
+        #expect(world.effects == ["pay 1", "add 0"])
+    }
+
+    @Test("a function that continues after a timeout rejects the updates that it has cut off")
+    func timeout() async throws {
+        let code = Semantics.workflow { context in
+            let handler = MessageHandler.on(Self.withdraw) { _ in try await context.receive(Self.add) }
+            try? await context.withTimeout(.seconds(9)) {
+                try await context.withHandlers([handler]) { try await context.sleep(for: .days(1)) }
+            }
+            _ = try await context.receive(Semantics.proceed)
+        }
+        try await play([code]) { simulation in
+            #expect(try await withdraw(1, simulation.node(1)) == "rejected 0")
+            #expect(try await check([code], simulation) == [])
+        }
+    }
+
+    @Test("a retry does not redo the step of a rejected update")
+    func retriedRejection() async throws {
+        let code = Semantics.workflow { context in
+            let handler = MessageHandler.on(Self.withdraw) { amount in
+                try await world.step("pay", context, failures: 1)
+                return amount
+            }
+            try await context.withHandlers([handler]) { try await context.sleep(for: .seconds(4)) }
+            throw Semantics.Declined()
+        }
+        try await play([code]) { simulation in
+            #expect(try await withdraw(1, simulation.node(1)) == "rejected 51")
+            #expect(try await simulation.status() == .failed)
+            try await simulation.control("run", .retry)
+            #expect(try await simulation.status() == .failed)
+        }
+        #expect(world.effects == ["pay failed"])
     }
 }

@@ -65,4 +65,21 @@ import Testing
             #expect(try await simulation.status(after: 15) == .completed)
         }
     }
+
+    @Test("a fork has the facts of its source")
+    func fork() async throws {
+        let child = Semantics.workflow("child") { context in
+            try await context.step("note") { _ in
+                world.add("\(context.parentID ?? "") \(context.startedAt.nanoseconds)")
+            }
+        }
+        try await play([Semantics.workflow { _ = try await $0.child(child, id: "child").result() }, child]) {
+            simulation in
+            try await simulation.node(1).fork("child", from: "note", id: "fork")
+            #expect(try await simulation.status(of: "fork") == .completed)
+        }
+        #expect(
+            world.effects.count == 2 && world.effects.first == world.effects.last
+                && world.effects.first?.hasPrefix("run ") == true)
+    }
 }
