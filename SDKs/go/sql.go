@@ -103,6 +103,7 @@ func (a *sqlAttempt) commitOnce(ctx context.Context, code func(*sql.Tx) ([]byte,
 		}
 	}
 	for conflicts := 1; ; conflicts++ {
+		a.work.isSettling.Store(false)
 		stored, isInDoubt, err := a.write(ctx, code)
 		if isInDoubt {
 			if stored, err := a.settle(); len(stored) > 0 || err != nil {
@@ -138,6 +139,7 @@ func (a *sqlAttempt) write(ctx context.Context, code func(*sql.Tx) ([]byte, erro
 		count, err = updated.RowsAffected()
 	}
 	// abortWork cancels the context before it decides to abandon, so an abandoned attempt never commits.
+	a.work.isSettling.Store(err == nil)
 	switch {
 	case a.work.ctx.Err() != nil:
 		return nil, false, a.work.ctx.Err()
@@ -154,6 +156,7 @@ func (a *sqlAttempt) write(ctx context.Context, code func(*sql.Tx) ([]byte, erro
 
 // settle waits until the database tells what has committed. Earlier owners cannot commit afterwards.
 func (a *sqlAttempt) settle() ([]byte, error) {
+	a.work.isSettling.Store(true)
 	for failures := 0; ; failures++ {
 		tx, stored, err := a.begin(context.Background(), nil)
 		if err == nil {

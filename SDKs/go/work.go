@@ -27,6 +27,8 @@ type work struct {
 	isAnswered atomic.Bool
 	// hasTimedOut says that a timeout has cancelled ctx, so a result may be partial.
 	hasTimedOut atomic.Bool
+	// isSettling says that only the code can tell whether its transaction has committed, so a timeout waits for it.
+	isSettling atomic.Bool
 }
 
 // startWork runs code on a new goroutine, and answers with its result.
@@ -52,7 +54,7 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 			if err != nil {
 				w.fail(err, policy)
 			} else {
-				if w.hasTimedOut.Load() {
+				if w.hasTimedOut.Load() && !w.isSettling.Load() {
 					// A failure would repeat the effect of a step that has only finished late.
 					w.log(LevelWarning, "an attempt has returned a result after its timeout; if it is partial, return ctx.Err()")
 				}
@@ -186,7 +188,7 @@ func (s *session) abortWork(f wire.Frame) {
 	check = func() {
 		switch {
 		case w.isAnswered.Load():
-		case f.Flags&wire.TimedOut == 0 && !w.execution.isOver.Load():
+		case (f.Flags&wire.TimedOut == 0 || w.isSettling.Load()) && !w.execution.isOver.Load():
 			time.AfterFunc(abandonAfter, check)
 		default:
 			w.log(LevelWarning, "a step ignores its cancelled context, and is left running")

@@ -53,6 +53,8 @@ class Attempt(Work):
     nested_calls: "NestedCalls | None" = None
     #: The step has learned that its host is closing, so it may raise anything to be run again.
     saw_closing = False
+    #: The result that a transaction has committed, with its payload and flags.
+    committed: tuple[object, bytes, int] | None = None
     _is_beating = False
     _next_beat: bytes | None = None
     _held_answer: bytes | None = None
@@ -109,6 +111,8 @@ class Attempt(Work):
         return self.fail(WrongState(f"step {name} was called without await and has not run; {remedy}"), True)
 
     def encode(self, result: object) -> tuple[bytes, int]:
+        if self.committed is not None and self.committed[0] is result:
+            return self.committed[1:]
         if (codec := self.invocation.result) is None:
             return encode(result), 0
         try:

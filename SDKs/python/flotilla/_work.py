@@ -68,6 +68,8 @@ class Work:
     refusal_at_exit: RuntimeError | None = None
     #: The options of its `FAILED` frame.
     failure_options = b""
+    #: Only the function can tell whether its transaction has committed, so a timeout does not abandon it.
+    is_settling = False
     _is_queued = False
     _is_abandoned = False
     _function: Callable[[], Any]
@@ -238,6 +240,7 @@ class Work:
     def abort(self, may_abandon: bool) -> None:
         """Cancels the function. A thread cannot be interrupted, so it is waited for or abandoned."""
         self.is_aborted = True
+        may_abandon = may_abandon and not (self.is_settling and self.host.has_execution(self.owner))
         if self._task is not None:
             if self._has_started and not self.host.loop.is_closed():
                 self._task.cancel()

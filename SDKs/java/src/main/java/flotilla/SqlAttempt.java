@@ -60,6 +60,7 @@ final class SqlAttempt<T> {
 
     private void setInDoubt(boolean isSo) {
         isInDoubt = isSo;
+        step.work.isSettling = isSo;
     }
 
     /** Waits until the database tells what has committed. Earlier owners cannot commit afterwards. */

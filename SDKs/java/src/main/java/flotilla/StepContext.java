@@ -6,7 +6,7 @@ import java.util.Optional;
 
 /** The current attempt of a step. Any thread may use it until the attempt ends. */
 public final class StepContext extends RunContext {
-    private final Work work;
+    final Work work;
     private final Json facts;
 
     StepContext(Execution execution, Work work) {

@@ -15,6 +15,8 @@ final class Work {
     /** The flags of the frame with the result. Only the thread that runs the code uses them. */
     int resultFlags;
     volatile boolean isAborted;
+    /** Only the code can tell whether its transaction has committed, so a timeout does not abandon it. */
+    volatile boolean isSettling;
     /** The verdict of its retry predicate then stands during an exit too. */
     boolean isAtMostOnce;
     final CompletableFuture<Void> aborted = new CompletableFuture<>();
@@ -129,7 +131,7 @@ final class Work {
                 lock.unlock();
             }
         });
-        if (abandons) answer(failure(Errors.BRANCH_CANCELLED).flags(Wire.FLAG_ABANDONED));
+        if (abandons && !isSettling) answer(failure(Errors.BRANCH_CANCELLED).flags(Wire.FLAG_ABANDONED));
     }
 
     private void answer(Frame outcome) {
