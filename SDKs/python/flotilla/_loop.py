@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Callable, Generator
 from contextvars import Context
 from typing import Any, NoReturn, cast
 
-from . import _refusals
+from . import _refusals, _tracebacks
 from ._failures import is_interrupt
 from .errors import RunCancelled, WorkflowCodeError
 
@@ -128,6 +128,8 @@ class Branch(asyncio.Task[Any]):
     path: tuple[int, ...] = ()
     #: The task has been told that the run is cancelled, so its calls are cleanup.
     has_heard = False
+    #: Only the cleanup that a `_StoppedError` passes has heard. A caller may drop that error as a `CancelledError`.
+    has_heard_in_passing = False
     #: The value of `cancelling()` at a cancellation that a call has delayed, or 0.
     owed = 0
     #: The number of cleanup blocks around the call that has delayed it.
@@ -182,7 +184,8 @@ class Branch(asyncio.Task[Any]):
                 caller.f_locals["self"].create_task = _refuse_task
                 return self.cancel_after_cleanup(None if caller.f_code.co_name == "_abort" else caller.f_locals["self"])
         self.was_cancelled = self.was_cancelled or not self.done()
-        if self.done() and not self.was_cancelled and self.has_heard and _is_run_cancelled(self._exception):
+        was_told = self.has_heard or self._stopped_by is not None
+        if self.done() and not self.was_cancelled and was_told and _is_run_cancelled(self._exception):
             # The run's cancellation has ended it first, and its canceller is likely to drop that exception.
             self.was_cancelled = True
             if isinstance(canceller := asyncio.current_task(self.get_loop()), Branch):
@@ -277,11 +280,8 @@ class Branch(asyncio.Task[Any]):
     def __await__(self) -> Generator[Any, None, Any]:
         self._tell_reader()
         if self._late_canceller is not None and self._late_canceller is asyncio.current_task(self.get_loop()):
-            # A `TaskGroup` ignores a `CancelledError`, so only code that names that class gets one.
-            names = sys._getframe(1).f_code.co_names
-            if "CancelledError" in names:
-                self._late_canceller._stopped_by = self._exception
-                return self._end_as_cancelled().__await__()
+            self._late_canceller._stopped_by = self._exception
+            return self._end_as_cancelled().__await__()
         return super().__await__()
 
     async def _end_as_cancelled(self) -> Any:
@@ -289,6 +289,24 @@ class Branch(asyncio.Task[Any]):
         if await cast(WorkflowLoop, self.get_loop()).is_patched(_STOPPED_PATCH):
             raise _StoppedError(str(self._exception))
         return self.result()
+
+    def fail_if_stopped(self) -> None:
+        """Turns this cancelled task into a failed one if a `_StoppedError` has ended it, or a group would ignore it.
+
+        A wrapper around the coroutine could do that too, but would slow down every task.
+        """
+        # After nest_asyncio, the base class is written in Python and keeps its state in attributes.
+        errors = [*_tracebacks.errors_of(self), getattr(self, "_cancelled_exc", None)]
+        if (stopped := next((each for each in errors if isinstance(each, _StoppedError)), None)) is None:
+            return
+        # This task's own canceller expects `CancelledError` too.
+        problem = stopped if self.cancelling() else RunCancelled(str(stopped)).with_traceback(stopped.__traceback__)
+        self._stopped_by = problem
+        # A task refuses `set_exception`, and a future accepts it only while it is pending.
+        future: Any = super(Branch.__mro__[1], self)
+        getattr(self, "__dict__", {}).pop("_state", None)
+        future.__init__(loop=self.get_loop())
+        future.set_exception(problem)
 
     def result(self) -> Any:
         self._tell_reader()
@@ -400,7 +418,11 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
     def note_handling(self, branch: Branch) -> None:
         """A running task that handles the run's cancellation has heard of it, whichever way it came."""
         if self.has_heard and _is_run_cancelled(sys.exception()):
+            if branch.has_heard_in_passing or not branch.has_heard:
+                branch.has_heard_in_passing = isinstance(sys.exception(), _StoppedError) and self.is_in_cleanup()
             branch.has_heard = True
+        elif branch.has_heard_in_passing and sys.exception() is None:
+            branch.has_heard = branch.has_heard_in_passing = False
         elif _is_interrupting_body(branch.failed_group) and sys.exception() is None:
             # Only its group has heard, so its next call is no cleanup.
             is_cleanup = branch.cleaner is not None or branch.cleans_for is not None or self.is_in_cleanup()
@@ -476,6 +498,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         del self.branches[branch.number]
         if branch.cleans_for is not None:
             branch.cleans_for.helpers -= 1
+        if self.has_heard and branch.cancelled():
+            branch.fail_if_stopped()
         branch.pass_on_hearing()
         if self.is_replaying and not branch.cancelled():
             # If nothing retrieves its exception, the first execution has already logged that.

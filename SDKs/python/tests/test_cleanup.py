@@ -685,3 +685,93 @@ async def test_a_group_does_not_swallow_the_cancellation_that_a_stopped_task_rai
         with pytest.raises(flotilla.RunCancelled):
             await (await cancel_during_work(node, order)).result()
     assert effects == ["work", "unlock"]
+
+
+async def stop(task: asyncio.Task[Any]) -> None:
+    task.cancel()
+    await task
+
+
+async def stopping_a_reminder() -> None:
+    reminder = asyncio.create_task(asyncio.sleep(3600))
+    await work()
+    await stop(reminder)
+
+
+async def reraising_from_a_reminder() -> None:
+    reminder = asyncio.create_task(asyncio.sleep(3600))
+    await work()
+    reminder.cancel()
+    try:
+        await reminder
+    except asyncio.CancelledError:
+        raise
+
+
+async def stopping_a_running_task() -> None:
+    async def pack() -> None:
+        try:
+            await asyncio.sleep(0)
+        finally:
+            await stop(reminder)
+
+    reminder = asyncio.create_task(asyncio.sleep(3600))
+    await work()
+    packing = asyncio.create_task(pack())
+    await asyncio.sleep(0)
+    await stop(packing)
+
+
+async def stopping_an_ended_task() -> None:
+    await asyncio.wait([packing := asyncio.create_task(reraising_from_a_reminder())])
+    await stop(packing)
+
+
+async def stopping_in_a_saga() -> None:
+    async with flotilla.compensating() as saga:
+        saga.undo(echo, 1)
+        await stopping_a_reminder()
+
+
+STOPPERS = [
+    stopping_a_reminder,
+    reraising_from_a_reminder,
+    stopping_a_running_task,
+    stopping_an_ended_task,
+    stopping_in_a_saga,
+]
+
+
+async def effects_of_cancelled(workflow: Any) -> list[str]:
+    async with node_with(workflow) as node:
+        run = await cancel_during_work(node, workflow)
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+        await replay([workflow], await run.history())
+    return effects
+
+
+@pytest.mark.parametrize("pack", STOPPERS)
+async def test_a_group_raises_the_cancellation_that_its_member_got_from_a_stopped_task(pack):
+    @flotilla.workflow
+    async def order() -> None:
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(pack())
+        except* flotilla.RunCancelled:
+            await effect("refund")
+            raise
+
+    assert await effects_of_cancelled(order) == ["work", "refund"]
+
+
+@pytest.mark.parametrize("pack", STOPPERS)
+async def test_stopping_a_task_in_another_function_skips_no_cleanup(pack):
+    @flotilla.workflow
+    async def order() -> None:
+        with contextlib.suppress(asyncio.CancelledError):
+            await pack()
+        await flotilla.shield(effect("unlock"))
+        await effect("ship")
+
+    assert await effects_of_cancelled(order) == ["work", "unlock"]
