@@ -108,8 +108,21 @@ class _Step:
         turns.written = {each for each in turns.written if each.is_active}
         return bool(turns.written or session.new or session.deleted or any(map(session.is_modified, session.dirty)))
 
+    def log_lost_writes(self) -> None:
+        """Logs the earlier writes of a transaction that ends after a database error."""
+        if self.turns.holder is not self or not self.inherits_writes:
+            return
+        if self.has_failed_statement or not self.session.is_active:
+            log.error(
+                "a step's database error has lost the uncommitted writes of earlier steps in db.session; "
+                "commit before a step returns"
+            )
+
     def settle(self, has_returned: bool) -> None:
-        if not self.session.is_active and not self.inherits_writes:
+        if not self.session.is_active and has_returned and self.inherits_writes:
+            # The step has hidden its error, so the commit that expects those writes must fail.
+            self.log_lost_writes()
+        elif not self.session.is_active:
             # A failed flush has ended the transaction, and the session refuses all work until a rollback.
             with contextlib.suppress(Exception):
                 self.session.rollback()
@@ -167,8 +180,10 @@ def _guarded(base: Any) -> type:
             step.end_turn()
 
     def rollback(session: Any) -> None:
-        base.rollback(session)
         if step := _step_on(session):
+            step.log_lost_writes()
+        base.rollback(session)
+        if step:
             step.end_turn()
 
     def refresh(session: Any, instance: object, attribute_names: Any = None, *args: object, **kwargs: object) -> None:
@@ -186,6 +201,8 @@ def _guarded(base: Any) -> type:
                 return
             if any(each.threads for each in turns.steps if each is not step):
                 warn("a step has closed db.session, which detaches the rows of running steps; open a context in each")
+            if step:
+                step.log_lost_writes()
             base.close(session)
             if step:
                 step.end_turn()

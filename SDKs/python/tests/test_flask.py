@@ -390,7 +390,7 @@ async def test_a_caught_database_error_does_not_break_later_steps(app):
     assert await notes_after(app, body) == ["a", "b"]
 
 
-async def test_a_caught_database_error_does_not_hide_the_loss_of_earlier_writes(app):
+async def test_a_caught_database_error_does_not_hide_the_loss_of_earlier_writes(app, caplog):
     @flotilla.step
     def note(text: str) -> None:
         db.session.add(Note(text=text))
@@ -408,3 +408,34 @@ async def test_a_caught_database_error_does_not_hide_the_loss_of_earlier_writes(
 
     with pytest.raises(flotilla.RunFailed, match="PendingRollbackError"):
         await notes_after(app, body)
+    assert caplog.text.count("has lost the uncommitted writes") == 1
+
+
+@pytest.mark.parametrize("ending", [None, "rollback", "close"])
+@pytest.mark.parametrize("attempts", [1, 2])
+async def test_a_failed_flush_logs_the_loss_of_earlier_writes_and_lets_an_undo_commit(app, caplog, attempts, ending):
+    @flotilla.step(retry=flotilla.Retry(1))
+    def note(text: str, commits: bool) -> None:
+        db.session.add(Note(text=text))
+        if commits:
+            db.session.commit()
+
+    @flotilla.step(retry=flotilla.Retry(attempts, delay=0.001))
+    def repeat() -> None:
+        db.session.add(Note(text="a"))
+        try:
+            db.session.flush()
+        finally:
+            if ending:
+                getattr(db.session, ending)()
+
+    async def body():
+        await note("a", True)
+        with contextlib.suppress(flotilla.StepFailed):
+            async with flotilla.compensating() as saga:
+                saga.undo(note, "undone", True)
+                await note("lost", False)
+                await repeat()
+
+    assert await notes_after(app, body) == ["a", "undone"]
+    assert [each.levelname for each in caplog.records if "has lost the uncommitted writes" in each.message] == ["ERROR"]
