@@ -60,6 +60,7 @@ type recentWaits [8]pastWait
 // deferredCall is the first call of a deferred function. Its step is empty for other kinds of calls.
 type deferredCall struct {
 	function, step string
+	line           int
 	hasArguments   bool
 }
 
@@ -135,7 +136,7 @@ func (e *execution) noteCall(step string) {
 	for i := 1; i < len(frames); i++ {
 		if frames[i].Function == "runtime.Goexit" {
 			name := frames[i-1].Function
-			p.found[deferredCall{name, step, !strings.Contains(string(debug.Stack()), name+"()\n")}]++
+			p.found[deferredCall{name, step, frames[i-1].Line, !strings.Contains(string(debug.Stack()), name+"()\n")}]++
 			return
 		}
 	}
@@ -194,11 +195,13 @@ func (c *cleanup) noteSite(step string, frames []runtime.Frame, earlier, later *
 	site, shared := 0, firstShared(frames, earlier.stack)
 	for i := 1; i < len(frames); i++ {
 		isOfStep, isOfOther := false, false
-		for call, count := range earlier.found {
-			if call.function == frames[i-1].Function && count > later.found[call] {
+		for call := range earlier.found {
+			if call.function == frames[i-1].Function && earlier.count(call) > later.count(call) {
 				isOfStep = isOfStep || step != "" && call.step == step
 				// A condition may skip the first call. Without arguments, the function would make this one if it were still deferred.
-				isOfOther = isOfOther || call.step == "" || !call.hasArguments && !later.defers(call.function)
+				// The closures of one factory share a name, so a call from the same line may be that of another closure.
+				followsSkipped := !call.hasArguments && call.line != frames[i-1].Line && !later.defers(call.function)
+				isOfOther = isOfOther || call.step == "" || followsSkipped
 			}
 		}
 		// All the functions that a loop has deferred are called from one place.
@@ -209,6 +212,16 @@ func (c *cleanup) noteSite(step string, frames []runtime.Frame, earlier, later *
 	if site > 0 {
 		c.sites[frames[site].PC] = true
 	}
+}
+
+// count ignores the line, because a condition may choose another.
+func (p *probe) count(wanted deferredCall) (sum int) {
+	for call, count := range p.found {
+		if call.function == wanted.function && call.step == wanted.step {
+			sum += count
+		}
+	}
+	return sum
 }
 
 func (p *probe) defers(function string) bool {

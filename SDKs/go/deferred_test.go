@@ -190,6 +190,26 @@ func TestAFunctionThatIsDeferredWithOtherArgumentsIsNoCleanup(t *testing.T) {
 	})
 }
 
+//go:noinline
+func unless(w *Context, effects *journal, step string, skips *bool) func() error {
+	return func() error {
+		if *skips {
+			return nil
+		}
+		return effects.do(w, step)
+	}
+}
+
+func TestAClosureFromTheFactoryOfADeferredOneIsNoCleanup(t *testing.T) {
+	cancelDuring(t, "", "cancelled", func(w *Context, effects *journal, last func() error) error {
+		isDone, isFree := false, false
+		rollback := unless(w, effects, "rollback", &isDone)
+		defer rollback()
+		isDone = last() == nil
+		return unless(w, effects, "charge", &isFree)()
+	})
+}
+
 func TestADeferredStepRunsBehindOneThatItsConditionSkips(t *testing.T) {
 	cancelDuring(t, "unlock", "completed", func(w *Context, effects *journal, last func() error) error {
 		isDone := false
