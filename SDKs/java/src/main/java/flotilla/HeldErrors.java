@@ -100,8 +100,8 @@ final class HeldErrors {
         public JsonSerializer<?> createContextual(SerializerProvider provider, BeanProperty property) throws JsonMappingException {
             JsonSerializer<?> annotated = usual.createContextual(provider, property);
             if (!(annotated instanceof BeanSerializer own)) return annotated;
-            // Excluding Throwable's own members hides none of the user's data.
-            Set<String> kept = new HashSet<>(List.of("stackTrace", "suppressed", "localizedMessage", "cause"));
+            // Excluding these members hides none of the user's data. Excluding the cause does.
+            Set<String> kept = new HashSet<>(List.of("stackTrace", "suppressed", "localizedMessage"));
             own.properties().forEachRemaining(each -> kept.add(each.getName()));
             for (var all = usual.properties(); all.hasNext(); ) {
                 if (!kept.contains(all.next().getName())) return annotated;

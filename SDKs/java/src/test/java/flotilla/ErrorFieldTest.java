@@ -73,6 +73,8 @@ class ErrorFieldTest {
 
     private record Masked(@JsonIgnoreProperties("token") Denied error) {}
 
+    private record Causeless(@JsonIgnoreProperties("cause") Refused error) {}
+
     private record Row(@JsonIgnoreProperties("stackTrace") Missing error) {}
 
     private static final class Batch extends Refused {
@@ -81,6 +83,7 @@ class ErrorFieldTest {
         Throwable first;
         List<Batch> parts;
         Masked masked;
+        Causeless causeless;
         Missing reason;
         Prefixed prefixed;
         IllegalStateException unregistered;
@@ -219,5 +222,15 @@ class ErrorFieldTest {
         var error = new Batch();
         error.masked = new Masked(new Denied());
         assertEquals(-1, new Errors(new Values(new JacksonCodec()), List.of(REFUSED)).describe(error).toString().indexOf("secret"));
+    }
+
+    @Test
+    void aCauseThatItsPropertyExcludesIsNotRecorded() {
+        var error = new Batch();
+        error.causeless = new Causeless(new Refused("declined"));
+        error.causeless.error.initCause(new Refused("secret"));
+        String recorded = new Errors(new Values(new JacksonCodec()), List.of(REFUSED)).describe(error).toString();
+        assertContains("declined", recorded);
+        assertEquals(-1, recorded.indexOf("secret"));
     }
 }
