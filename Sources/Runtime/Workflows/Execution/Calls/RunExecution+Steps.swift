@@ -135,6 +135,7 @@ extension RunExecution {
             }
             throw error
         case .cancelled:
+            if !mayStart({ try checkCancelledCleanup(record, traits) }) { throw await hold(record) }
             let followsError = state.withLock { $0.failures.unansweredError }.map { !isCancellation($0) } ?? false
             state.withLock { $0.preemptedSteps.append((step, followsError)) }
             throw Self.cancelled

@@ -266,6 +266,7 @@ extension RunExecution: RunExecutorHost {
         case .work(let work): work()
         case .expire(let call, let wait, let time): expire(call, wait, at: time)
         case .recordCancellation(let steps, let time):
+            guard mayStart(checkPendingCleanup) else { return false }
             recordCancellation(withoutAddedSteps(steps) + unreachedStepsInDoubt, at: time)
         case .recordVersion1Cancellation(let call): recordCancellation(Version1Cancellation.name(of: call))
         case .drained:
