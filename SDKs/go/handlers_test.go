@@ -190,7 +190,7 @@ func TestTheEndOfTheFunctionCancelsAHandlerAndWaitsForItsCleanup(t *testing.T) {
 		})
 		return none, Condition(w, "begun", func() bool { return hasBegun })
 	})
-	fails(t, second(credit.Send(limited(t), sim, "run", 1)), ErrRejected, "cancelled")
+	fails(t, second(credit.Send(limited(t), sim, "run", 1)), ErrWrongState, "has not answered")
 	must(t, second(run.Result(limited(t))))
 	equal(t, log.String(), "release")
 }

@@ -136,7 +136,7 @@ async def test_a_handler_outlasts_its_registration_and_is_cancelled_at_the_end(s
         sent = await run.start_update(deposit, 3)
         await run.signal(close, None)
         await run.result()
-        with pytest.raises(flotilla.Rejected, match="cancelled"):
+        with pytest.raises(flotilla.WrongState, match="has not answered"):
             await sent.result()
     assert cleaned == [3]
 
