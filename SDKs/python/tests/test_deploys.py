@@ -830,3 +830,42 @@ async def test_a_saga_around_one_task_does_not_swap_its_uuid_with_that_of_anothe
         await run.resume()
         await run.signal(proceed, None)
         assert await run.result()
+
+
+@pytest.mark.parametrize("is_cancelled_first", [False, True])
+async def test_a_cancellation_does_not_run_the_finally_block_of_a_bug(is_cancelled_first: bool) -> None:
+    (effects, effect), bugs = recorder(), []
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        is_shipped = False
+        try:
+            await echo("charge")
+            if bugs:
+                raise KeyError("ammount")
+            is_shipped = await echo(True)
+            await proceed.receive()
+        finally:
+            if not is_shipped:
+                await effect("refund")
+            await flotilla.checkpoint("cleaning", True)
+            await finish.receive()
+
+    async with node_with(ordering) as node:
+        await until_waiting(run := await node.start(ordering))
+        if is_cancelled_first:
+            await run.cancel()
+            await run.checkpoint("cleaning")
+        await redeploy(run, lambda: bugs.append(True))
+        await until_paused(run)
+        if not is_cancelled_first:
+            await run.cancel()
+            await run.resume()
+        assert "KeyError" in await until_paused(run)
+        assert effects == []
+        bugs.clear()
+        await run.signal(finish, None)
+        await run.resume()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result(timeout=30)
+    assert effects == []

@@ -19,6 +19,7 @@ SOURCES = {
     "java": "SDKs/java/src/test/java/guides/*.java",
 }
 NAMES = "workflows steps timeouts messages children compensation changing-code testing queues schedules objects"
+NAMES += " handlers interceptors"
 GUIDES = [REPOSITORY / "docs/guides" / f"{name}.md" for name in NAMES.split()]
 README = REPOSITORY / "README.md"
 BLOCK = re.compile(r"^```(\w*)\n(.*?)\n```", re.DOTALL | re.MULTILINE)
@@ -54,6 +55,15 @@ def test_a_guide_shows_each_example_in_all_four_languages(guide: Path) -> None:
     shown = [kind for kind, _ in BLOCK.findall(guide.read_text()) if kind in languages]
     assert shown
     assert shown == languages * (len(shown) // len(languages))
+
+
+@pytest.mark.parametrize(
+    ("system", "output"), [("temporal", "reserved kettle for ann\n['kettle']\n"), ("dbos", "1\npaid\n")]
+)
+def test_the_program_of_a_migration_page_runs(system: str, output: str, tmp_path: Path) -> None:
+    _, code = blocks(REPOSITORY / f"docs/start/from-{system}.md", "python")
+    with started(code, tmp_path) as process:
+        assert process.communicate(timeout=60)[0] == output
 
 
 def test_the_readme_has_at_most_100_lines() -> None:

@@ -39,7 +39,7 @@ func TestHandlersKeepABalance(t *testing.T) {
 		})
 		// end snippet
 		equal(t, err, nil)
-		// snippet: wait_for_handlers
+		// snippet: handlers
 		if err := flotilla.Condition(w, "closed", func() bool { return isClosed || w.ShouldContinueAsNew() }); err != nil {
 			return 0, err
 		}

@@ -77,11 +77,9 @@ class HandlersTest extends Shop {
             Instant due = w.scheduledAt().orElse(w.startedAt());
             // end snippet
             w.checkpoint("stage", due.toString());
-            // snippet: should_continue
             w.await("long", w::shouldContinueAsNew);
             w.stopAndAwaitHandlers();
             return w.continueAsNew(state);
-            // end snippet
         });
         // snippet: await_checkpoint
         String stage = run.checkpoint("stage", String.class).orTimeout(1, TimeUnit.MINUTES).join();
@@ -146,13 +144,11 @@ class HandlersTest extends Shop {
     void aBatchIsCancelled() {
         start((order, w) -> order, FETCH_QUOTE);
         node.start(FETCH_QUOTE, "quote", "cup", StartOptions.defaults().attribute("batch", "7")).join();
-        // snippet: bulk
         BulkRequest request = BulkRequest.cancel(RunFilter.all().attribute("batch", "7"));
         long total = node.bulk().count(request).join().total();
         node.bulk().start("cancel-batch-7", request).join();
         long done = node.bulk().result("cancel-batch-7").join().done();
         long pruned = node.prune(Duration.ofDays(30)).join();
-        // end snippet
         assertEquals(List.of(1L, 1L, 0L), List.of(total, done, pruned));
     }
 }
