@@ -213,7 +213,17 @@ import Testing
 
     @Test("a refused update lets no later message overtake the next update")
     func order() async throws {
-        try await play(account()) { simulation in
+        let code = Semantics.workflow { context in
+            let handlers: [MessageHandler] = [
+                .on(Self.add) { world.add("add \($0)") },
+                .on(Self.withdraw, validator: { if $0 > 100 { throw Semantics.Declined() } }) { amount in
+                    world.add("pay \(amount)")
+                    return amount
+                },
+            ]
+            try await context.withHandlers(handlers) { try await context.sleep(for: .days(1)) }
+        }
+        try await play([code]) { simulation in
             try await simulation.control("run", .pause)
             for amount in [101, 1] {
                 try await simulation.node(1).startUpdate("run", Self.withdraw, amount, updateID: "u\(amount)")
@@ -221,9 +231,10 @@ import Testing
             try await simulation.signal("run", Self.add, 0)
             try await simulation.control("run", .resume)
             await simulation.advance(by: .seconds(3))
-            #expect(try await check(account(), simulation) == [])
+            #expect(try await check([code], simulation) == [])
         }
-        #expect(world.effects == ["pay 1", "add 0"])
+        // The check has replayed the run.
+        #expect(world.effects == ["pay 1", "add 0", "pay 1", "add 0"])
     }
 
     @Test("a function that continues after a timeout rejects the updates that it has cut off")
@@ -235,7 +246,7 @@ import Testing
             }
             _ = try await context.receive(Semantics.proceed)
         }
-        try await play([code]) { simulation in
+        try await play([code]) { (simulation) throws in
             #expect(try await withdraw(1, simulation.node(1)) == "rejected 0")
             #expect(try await check([code], simulation) == [])
         }

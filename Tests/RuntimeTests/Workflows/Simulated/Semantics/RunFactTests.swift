@@ -36,7 +36,7 @@ import Testing
             try await context.checkpoint("url", "second")
             try await context.continueAsNew(NoInput())
         }
-        try await play([code]) { simulation in
+        try await play([code]) { (simulation) throws in
             func read(_ key: String, of id: String = "run", timeout: Duration? = nil) async throws -> String {
                 do {
                     return try await simulation.node(1).checkpoint(key, of: id, as: String.self, timeout: timeout)
