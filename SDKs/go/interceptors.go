@@ -2,6 +2,7 @@ package flotilla
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"flotilla.example/flotilla/internal/wire"
@@ -11,7 +12,7 @@ import (
 //
 // It calls next once, with ctx or a context derived from it, or refuses the call by returning an error. A step or a
 // request gets that context. next returns the call's error or panic, which the hook may wrap. If it returns nil instead,
-// the error still counts.
+// the error still counts. A hook's error after the commit of a SQL step is only logged.
 //
 // If call.Workflow is set, the hook is workflow code: it runs in every replay, must be deterministic, and must call next
 // on its own goroutine. At an eviction or a ContinueAsNew, next does not return, and only deferred functions run.
@@ -158,11 +159,21 @@ func (w *Context) intercept(call *Call, code func() ([]byte, error)) ([]byte, er
 
 func (w *work) interceptStep(ctx context.Context, s step) ([]byte, error) {
 	call := &Call{Kind: CallStep, Name: s.name, WorkflowID: w.execution.identity().WorkflowID, Headers: headersOf(&w.frame)}
-	return intercept(ctx, w.log, w.session.config.Interceptors, call, func(ctx context.Context) ([]byte, error) {
+	code := func(ctx context.Context) ([]byte, error) {
 		// The step would lose its idempotency key and its timeouts.
 		if ctx == nil || ctx.Value(workKey{}) != w {
 			return nil, call.misuse("has passed a context that is not derived from its own")
 		}
 		return s.code(ctx)
+	}
+	var result []byte
+	err := protectInside(w.log, func() (err error) {
+		result, err = intercept(ctx, w.log, w.session.config.Interceptors, call, code)
+		return explainNil(err)
 	})
+	if committed := w.committed.Load(); err != nil && committed != nil {
+		w.log(LevelError, "a step has committed, so it succeeds despite a later error", "step", s.name, "error", fmt.Sprint(err))
+		return *committed, nil
+	}
+	return result, err
 }

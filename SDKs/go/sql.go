@@ -79,6 +79,11 @@ func transact[T any](
 		}
 		return own, Permanent(err)
 	})
+	defer func() {
+		if err == nil {
+			a.work.committed.Store(&stored)
+		}
+	}()
 	if err != nil || bytes.Equal(stored, own) {
 		return value, err
 	}

@@ -236,3 +236,27 @@ func TestASQLStepThatTimesOutDuringItsCommitIsNotAbandoned(t *testing.T) {
 	}))
 	equal(t, strings.Contains(log.String(), "left running"), false)
 }
+
+func TestAnInterceptorCannotFailASQLStepThatHasCommitted(t *testing.T) {
+	for _, after := range []func() error{
+		func() error { return errors.New("metrics are down") },
+		func() error { panic("metrics are down") },
+	} {
+		fake, log, after := new(fakeBank), new(journal), after
+		db := fake.database(t)
+		measure := func(ctx context.Context, call *flotilla.Call, next func(context.Context) error) error {
+			if err := next(ctx); err != nil || call.Kind != flotilla.CallStep {
+				return err
+			}
+			return after()
+		}
+		config := flotilla.Config{Log: log.log, Interceptors: []flotilla.Interceptor{measure}}
+		returns(t, "paid")(runOnce(t, config, func(w *flotilla.Context) (string, error) {
+			return flotilla.SQLStep(w, db, "debit", func(ctx context.Context, tx *sql.Tx) (string, error) {
+				return "paid", takeCent(ctx, tx)
+			})
+		}))
+		equal(t, fake.cents(), -1)
+		equal(t, strings.Contains(log.String(), "metrics are down"), true)
+	}
+}

@@ -29,6 +29,8 @@ type work struct {
 	hasTimedOut atomic.Bool
 	// isSettling says that only the code can tell whether its transaction has committed, so a timeout waits for it.
 	isSettling atomic.Bool
+	// committed is the result that a SQL step has committed.
+	committed atomic.Pointer[[]byte]
 }
 
 // startWork runs code on a new goroutine, and answers with its result.

@@ -129,6 +129,11 @@ class Attempt(Work):
         return payload, 0 if is_exact or b"{" not in payload else frames.INEXACT
 
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:
+        if self.committed is not None and not self.is_answered:
+            # An interceptor cannot take back a commit.
+            name, run = self.invocation.name, self.execution.info.id
+            log.error("step %s (%s) has committed, so it succeeds despite a later error", name, run, exc_info=problem)
+            return super().succeed(self.committed[0])
         if not self.is_answered and not isinstance(problem, asyncio.CancelledError):
             name, retry, number = self.invocation.name, self.invocation.retry, parse(self.facts)["attempt"]
             log.warning("attempt %d of step %s (%s) has failed", number, name, self.execution.info.id, exc_info=problem)
@@ -144,7 +149,7 @@ class Attempt(Work):
                 is_permanent = True
             if not is_permanent:
                 self._choose_delay(_failures.decisive(problem))
-        super().fail(problem, is_permanent)
+        return super().fail(problem, is_permanent)
 
     def _choose_delay(self, problem: BaseException) -> None:
         if (retry := self.invocation.retry) is not None and retry.retry_after is not None:

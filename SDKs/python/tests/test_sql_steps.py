@@ -1,6 +1,7 @@
 """Steps whose result commits in the user's transaction. Tests/Transfers kills real processes."""
 
 import asyncio
+import contextlib
 import functools
 import re
 import tempfile
@@ -377,3 +378,22 @@ def test_a_django_step_commits_once_and_rolls_back_a_failure(bank, tmp_path):
 def test_the_guide_shows_tested_code(test):
     (code,) = re.findall(rf"```{test.partition('/')[0]}\n(.*?)```", GUIDE, re.DOTALL)
     assert "".join(code.split()) in "".join((REPOSITORY / "SDKs" / test).read_text().split())
+
+
+@only_postgres
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_an_interceptor_cannot_fail_a_step_that_has_committed(bank, caplog, is_async):
+    @contextlib.contextmanager
+    def measure(call):
+        yield
+        if call.kind == "step":
+            raise OSError("metrics are down")
+
+    async def add_async(session) -> int:
+        return await session.run_sync(add)
+
+    sessions = async_sessionmaker(create_async_engine(bank.engine.url, poolclass=NullPool))
+    workflow = calling(flotilla.sqlalchemy.step(sessions)(add_async) if is_async else bank.step()(add))
+    async with node_with(workflow, interceptors=[measure]) as node:
+        assert (await (await node.start(workflow)).result(), bank.cents) == ("1", 1)
+    assert "metrics are down" in caplog.text
