@@ -18,7 +18,7 @@ from ._records import Stream
 from ._saved_values import UNDECLARED
 from ._session import WAIT, WAIT_SECONDS, Document, Session, decoded, path
 from ._typing import JSON, Reply, TypeForm, Value
-from .errors import FlotillaError, TimedOut
+from .errors import FlotillaError, TimedOut, WrongState
 
 T = TypeVar("T")
 In = TypeVar("In")
@@ -106,6 +106,8 @@ class Run(Generic[Out]):
                     outcome = await self._session._document("GET", self._path("result"), wait=WAIT)
                     if outcome["status"] in ("completed", "failed", "cancelled", "terminated"):
                         break
+                    if outcome["status"] == "continued":
+                        raise WrongState(f"workflow '{self.id}' has continued as new, so it has no result")
         except TimeoutError:
             if not limit.expired():
                 raise

@@ -427,3 +427,15 @@ async def test_the_timeout_of_a_result_mentions_a_pause(monkeypatch):
         await run.pause()
         with pytest.raises(flotilla.TimedOut, match="it is paused"):
             await run.result(timeout=0.01)
+
+
+async def test_a_former_execution_has_no_result() -> None:
+    @flotilla.workflow
+    async def twice() -> None:
+        if flotilla.current_run().execution == 1:
+            await flotilla.continue_as_new()
+
+    async with node_with(twice) as node:
+        await (await node.start(twice, id="a")).result()
+        with pytest.raises(flotilla.WrongState, match="continued"):
+            await node.get_run("a~1").result(timeout=10)
