@@ -155,7 +155,8 @@ class Host(Connection):
         execution.has_failed = facts.get("hasFailed", False)
         execution.is_upgraded, execution.patches = facts.get("isUpgraded", True), facts.get("patches")
         info = RunInfo(facts["workflowId"], facts["runId"], name, facts["version"], facts["execution"])
-        execution.facts = vars(info)["_facts"] = facts
+        execution.facts = facts
+        object.__setattr__(info, "_facts", facts)
         start = functools.partial(self._workflows[name, info.version]._run, payload)
         if self.interceptors:
             start = functools.partial(_interceptors.around, execution, "workflow", name, start)

@@ -70,7 +70,7 @@ class Input:
         self.name = name
         default = inspect.Parameter.empty if name is None else inspect.signature(function).parameters[name].default
         self._has_default = default is not inspect.Parameter.empty
-        self._may_hide_none = self._has_default and default is not None
+        self.hides_none = self._may_hide_none = self._has_default and default is not None
         self.default = default
         self._copied = (default,) if needs_copies(default, function) else ()
 
@@ -167,7 +167,11 @@ class Workflow(Generic[In, Out]):
         if self._input is None:
             return self._arguments.codec, named
         if self._further.isdisjoint(named):
-            return self._bare(self._input, next(iter(named.values()), None))
+            value = next(iter(named.values()), None)
+            if not named or value is not None or not self._input.hides_none:
+                return self._bare(self._input, value)
+            if not self._further or self._input.takes(named):
+                raise TypeError(f"{self.name} would take its default for None; make {self._input.name!r} keyword-only")
         if self._input.takes(self._arguments.codec.plain(named, is_internal=True)):
             raise TypeError(f"{self._ambiguity()}, so it cannot be given {min(self._further & named.keys())!r}")
         return self._arguments.codec, named
@@ -175,8 +179,12 @@ class Workflow(Generic[In, Out]):
     def _bare(self, input: Input, value: object) -> tuple[Codec, object]:
         """A program may pass on JSON that it has not checked, which must not set the further parameters."""
         codec = input.annotation.lenient
+        if input.name is None:
+            # The function ignores its input, but would take such an object for its keyword arguments.
+            plain = parse(encode(value)) if self._further and value is not None else None
+            return codec, None if isinstance(plain, dict) and not self._further.isdisjoint(plain) else value
         has_further = self._further and isinstance(value, Mapping) and not self._further.isdisjoint(value)
-        if has_further and input.name is not None and not input.takes(parse(encode(value))):
+        if has_further and not input.takes(parse(encode(value))):
             raise TypeError(f"the input of {self.name} does not decode; pass several arguments through .bind(...)")
         return codec, value
 
@@ -337,8 +345,17 @@ def workflow(
     return Workflow(function, name, version, strict, pinned)
 
 
+class _WithFacts:
+    """Keeps a run's facts out of `vars`, copies and pickles."""
+
+    __slots__ = ("_facts",)
+
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self)
+
+
 @dataclass(frozen=True)
-class RunInfo:
+class RunInfo(_WithFacts):
     """The identity of a run."""
 
     #: The workflow ID.
@@ -351,9 +368,9 @@ class RunInfo:
 
     # The facts are not fields, because recorded calls may have a `RunInfo` in their arguments.
     def _fact(self, name: str) -> Any:
-        if "_facts" not in vars(self):
+        if (facts := getattr(self, "_facts", None)) is None:
             raise WrongState("only the RunInfo of current_run() has the facts of its run")
-        return vars(self)["_facts"].get(name)
+        return facts.get(name)
 
     @property
     def parent_id(self) -> str | None:

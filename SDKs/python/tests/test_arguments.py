@@ -177,3 +177,31 @@ async def test_class_and_static_methods_are_steps_with_either_order_of_decorator
         return [await getattr(owner, name)(name) for owner in (Shop, Shop()) for name in "abcd"]
 
     assert await result_of(methods) == ["Shopa", "Shopb", "c", "d"] * 2
+
+
+async def test_an_input_without_bind_sets_no_keyword_parameter() -> None:
+    @flotilla.workflow
+    async def greet(*, name: str = "guest") -> str:
+        return name
+
+    async with node_with(greet) as node:
+        for input in ({"name": "root"}, Pet("root")):
+            assert await (await node.start(greet, input)).result() == "guest"
+
+
+async def test_a_bound_none_never_becomes_the_default() -> None:
+    @flotilla.workflow
+    async def page(limit: int | None = 10, offset: int = 0) -> int | None:
+        return limit
+
+    @flotilla.workflow
+    async def single(limit: int | None = 10) -> None: ...
+
+    @flotilla.workflow
+    async def loose(limit=10, offset=0) -> None: ...
+
+    async with node_with(page, single, loose) as node:
+        assert [await (await node.start(each)).result() for each in (page.bind(None), page.bind())] == [None, 10]
+        for each in (single, loose):
+            with pytest.raises(TypeError, match="default for None"):
+                await node.start(each.bind(None))

@@ -1,6 +1,8 @@
 """What `current_run` tells about a run."""
 
+import copy
 import dataclasses
+import pickle
 from datetime import datetime, timedelta
 
 import pytest
@@ -40,3 +42,13 @@ async def test_a_recorded_run_info_holds_only_the_identity(caplog) -> None:
     assert "comes back changed" not in caplog.text
     with pytest.raises(flotilla.WrongState):
         _ = info.parent_id
+
+
+@pytest.mark.flotilla
+async def test_the_variables_and_copies_of_a_run_info_hold_only_the_identity() -> None:
+    @flotilla.workflow
+    async def own() -> list[list[str]]:
+        info = flotilla.current_run()
+        return [list(vars(each)) for each in (info, copy.deepcopy(info), pickle.loads(pickle.dumps(info)))]
+
+    assert await result_of(own) == [["id", "run_id", "workflow", "version", "execution"]] * 3
