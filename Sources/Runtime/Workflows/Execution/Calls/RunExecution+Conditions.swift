@@ -68,6 +68,8 @@ extension RunExecution {
                     return !isFound
                 })
             else { return }
+            // The record would end the wait too early when the patch returns.
+            guard mayStart({ try checkPassedPatch("passes the condition \(condition)") }) else { return }
             state.withLock { if $0.scheduler.backlog != nil { $0.scheduler.expected.insert(record) } }
             submit(Array(repeating: value, count: copies), as: key.step)
         }

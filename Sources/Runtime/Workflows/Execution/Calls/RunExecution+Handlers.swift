@@ -11,6 +11,8 @@ struct HandlerState {
     var isStopped = false
     /// The updates whose handlers were cancelled.
     var unanswered: [StepKey] = []
+    /// The running handlers whose updates an earlier execution has rejected.
+    var rejected: Set<StepKey> = []
     /// The open wait of each mailbox that has a handler.
     var waits: [Mailbox: RecordKey] = [:]
 }
@@ -85,6 +87,9 @@ extension RunExecution {
         scope.headers.merge(message.headers) { $1 }
         let answer: MessageContent
         do {
+            let wasRejected = recorded.messages?.messages[message.key]?.reply?.content.failure != nil
+            if wasRejected { state.withLock { _ = $0.handlers.rejected.insert(message.key) } }
+            defer { if wasRejected { state.withLock { _ = $0.handlers.rejected.remove(message.key) } } }
             answer = .value(try await BranchScope.$current.withValue(scope) { try await body() })
         } catch {
             guard !isOver else { return }
@@ -128,6 +133,17 @@ extension RunExecution {
     /// Returns the error of a function that a handler's failure has cancelled. A failed compensation must not be hidden.
     package func failure(ofHandler failure: any Error, andFunction error: any Error) -> any Error {
         (error as? WorkflowError)?.code == .compensationFailed ? error : joinFailures([failure], as: failure)
+    }
+
+    /// Call this before a new effect. Unchanged code has repeated all rejections by then.
+    func checkRejectedHandlers(before call: RecordKey) throws {
+        for message in state.withLock({ $0.handlers.rejected.sorted() })
+        where state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.reply, message)) }) {
+            throw pause(
+                "the handler of \(message) has rejected it, and this code starts step \(call.key) instead",
+                remedy: "roll back, or guard the change with 'patched'",
+                accepting: "starts the call, although the sender has got a rejection")
+        }
     }
 
     /// Pauses the run if a replay fails in an update's handler that had got further.

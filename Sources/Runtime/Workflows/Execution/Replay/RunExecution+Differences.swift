@@ -37,6 +37,7 @@ extension RunExecution {
         if let patch = state.withLock({ $0.unclaimed.passedPatch(at: position) ?? $0.unclaimed.skippedPatch }) {
             try pause(passing: patch, at: call)
         }
+        if call.isEffectOrSignal { try checkRejectedHandlers(before: call) }
         if cause == nil { try checkCompensation("starts \(call.kind) \(call.key)") }
         let hasEffect = call.kind != .receipt && ConditionKey(step: call.key) == nil
         if hasEffect, call.kind == .step { state.withLock { $0.matcher.noteNewCall() } }
@@ -183,6 +184,7 @@ extension RunExecution {
     /// Pauses the run if it would end as cancelled before steps that it may have to undo.
     func checkCancelledEnd() throws {
         try checkCompensation("ends as cancelled", accepting: "ends the run without the remaining undo steps")
+        try checkPassedPatch("ends as cancelled")
         guard let step = state.withLock({ $0.unclaimed.firstUnreached }) else { return }
         throw pause(
             "the run was cancelled at a call that this code has added before the recorded \(step.kind) \(step.key)",

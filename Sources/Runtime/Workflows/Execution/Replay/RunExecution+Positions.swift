@@ -228,15 +228,17 @@ extension RunExecution {
                 let sentAt = messages.messages[StepKey(name.text, box.takenCount - 1)]?.sentAt,
                 sentAt > recorded.replayBaseline || recorded.isBaselineOfOperator
             else { continue }
-            let wasCollecting = state.withLock { state in
-                sentAt > state.scheduler.position.ofWaits
-                    || delivered > 0
-                        && state.claims.startedCalls.contains { $0.kind == .receipt && $0.key.name == name }
+            let wasListening = state.withLock {
+                $0.claims.startedCalls.contains { $0.kind == .receipt && $0.key.name == name }
             }
+            let wasCollecting =
+                delivered > 0 && wasListening || state.withLock { sentAt > $0.scheduler.position.ofWaits }
             let marker = ReplayMarker(.stale, RecordKey(.step, StepKey("dropped \(name)", box.takenCount)))
             guard recorded.steps[marker.key]?.recordedAt ?? .max > recorded.replayBaseline else { continue }
-            guard wasCollecting || delivered > 0 && (isContinuing || isStrict) else {
-                if delivered > 0 { warn(ReplayMarker(.unread, RecordKey(.step, StepKey(mailbox.name, 0)))) }
+            guard wasCollecting || delivered > 0 && (isContinuing || isStrict) || wasListening && isStrict else {
+                if delivered > 0 || wasListening {
+                    warn(ReplayMarker(.unread, RecordKey(.step, StepKey(mailbox.name, 0))))
+                }
                 continue
             }
             let action = isContinuing ? "continues as new" : "returns"

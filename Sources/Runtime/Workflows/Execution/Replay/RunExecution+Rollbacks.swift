@@ -84,6 +84,14 @@ extension RunExecution {
             accepting: "skips the rest of the patch")
     }
 
+    /// The same if the replay has passed such a call. Other branches may still have records ahead.
+    func checkPassedPatch(_ action: @autoclosure () -> String) throws {
+        guard state.withLock({ !$0.unclaimed.patches.isEmpty && !$0.scheduler.hasAddedCall }) else { return }
+        // This moves the records before the position to the passed ones.
+        _ = laterRecord
+        if state.withLock({ $0.unclaimed.patchBeforeDroppedStep != nil }) { try checkSkippedPatch(action()) }
+    }
+
     /// Call this before a started step runs again. Without a patch, another closure of its name may have got its record.
     func checkPatches(continuing step: RecordKey) throws {
         // An added call may lie before a patch that the code still has.

@@ -283,4 +283,24 @@ import Testing
         }
         #expect(world.effects == ["ship", "unlock"])
     }
+
+    @Test("a cancellation during the rollback does not drop the patch's undo step")
+    func cancelled() async throws {
+        @Sendable func code(hasPatch: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                func wait() async throws { _ = try await context.receive(Semantics.proceed) }
+                guard hasPatch, try await context.patched("hold") else { return try await wait() }
+                try await world.book("seat", context, wait)
+            }
+            return [workflow]
+        }
+        try await play(code(hasPatch: true)) { simulation in
+            try await deploy(code(hasPatch: false), simulation)
+            try await simulation.control("run", .cancel)
+            try #require(try await simulation.status() == .paused)
+            try await deploy(code(hasPatch: true), simulation)
+            #expect(try await simulation.status() == .cancelled)
+        }
+        #expect(world.effects == ["charge seat", "refund seat"])
+    }
 }
