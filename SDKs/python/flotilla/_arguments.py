@@ -110,6 +110,11 @@ class Arguments:
         try:
             # A built-in function may have no signature.
             with contextlib.suppress(ValueError):
-                inspect.signature(function).bind(*bound.args, **bound.kwargs)
+                signature = inspect.signature(function)
+                signature.bind(*bound.args, **bound.kwargs)
+                order = list(self.annotations)[: len(bound.args)]
+                for position, (name, parameter) in enumerate(signature.parameters.items()):
+                    if name in order and order.index(name) != position and parameter.kind not in _VARIADIC:
+                        raise TypeError(f"{name!r} is out of place in the declared order ({', '.join(order)})")
         except TypeError as error:
             raise TypeError(f"{function!r} does not take the arguments of {self._owner}: {error}") from None

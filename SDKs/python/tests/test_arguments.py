@@ -205,3 +205,28 @@ async def test_a_bound_none_never_becomes_the_default() -> None:
         for each in (single, loose):
             with pytest.raises(TypeError, match="default for None"):
                 await node.start(each.bind(None))
+
+
+@pytest.mark.parametrize("role", ["handler", "validator", "query"])
+async def test_a_declared_name_at_another_position_is_refused(role: str) -> None:
+    def move(src: str, dst: str, *, a: int = 0, b: int = 0) -> None:
+        raise NotImplementedError
+
+    update, query = flotilla.Update.declare(move), flotilla.Query.declare(move)
+    register = {
+        "handler": update.handle,
+        "validator": lambda f: update.handle(move, validator=f),
+        "query": query.answer,
+    }
+
+    @flotilla.workflow
+    async def mover() -> list[str]:
+        errors = []
+        for function in (lambda dst, src, a, b: None, lambda dst, *rest, **named: None, lambda _, dst, b, a: None):
+            try:
+                register[role](function)
+            except TypeError as error:
+                errors.append(str(error).rpartition(": ")[2])
+        return errors
+
+    assert await result_of(mover) == ["'dst' is out of place in the declared order (src, dst)"] * 2
