@@ -55,6 +55,8 @@ class Attempt(Work):
     saw_closing = False
     #: The result that a transaction has committed, with its payload and flags.
     committed: tuple[object, bytes, int] | None = None
+    #: It is called on the loop, so it must not block.
+    on_abort: Callable[[], None] | None = None
     _is_beating = False
     _next_beat: bytes | None = None
     _held_answer: bytes | None = None
@@ -164,7 +166,10 @@ class Attempt(Work):
             self.unstopped, self._threads_deadline = [], self.host.loop.time() + _THREAD_SECONDS
         if may_abandon:
             self._threads_deadline = 0.0
+        was_aborted = self.is_aborted
         super().abort(may_abandon)
+        if not was_aborted and (on_abort := self.on_abort):
+            on_abort()
 
     def _answer_after_threads(self, frame: bytes) -> None:
         """An undo must not overtake the effect of a thread."""

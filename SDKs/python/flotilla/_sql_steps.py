@@ -8,7 +8,7 @@ import inspect
 import os
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, ParamSpec, TypeVar
 
 from . import _defaults, _failures, _field_sets
@@ -16,6 +16,7 @@ from . import _frames as frames
 from ._attempts import Attempt, StepContext, current
 from ._decoding import convert, parse
 from ._encoding import log
+from ._sql_cancellation import Canceller
 from ._steps import Retry, Step
 from .errors import FlotillaError, InvalidConfiguration, OutcomeUnknown, ResultTooLarge, WrongState
 
@@ -26,6 +27,7 @@ R = TypeVar("R")
 MAX_PAYLOAD = 4 << 20
 ENDED_BY_STEP = "the code of a SQL step must not commit or roll back; return to commit, and raise to roll back"
 _CONFLICTS_MAX = 100
+_QUERY_CANCELED = "57014"
 # A claim stands in for the result until the commit. No JSON begins like this.
 _CLAIM = b"?"
 
@@ -64,6 +66,8 @@ class Transaction(NamedTuple):
     execute: Callable[[str, dict[str, Any]], Any]
     #: Calls the user's function.
     call: Callable[[], Any]
+    #: Lends the connection to a canceller for a block. An async driver cancels with its task instead.
+    lend: Callable[[Canceller], contextlib.AbstractContextManager[object]] | None
 
 
 #: Opens a transaction, which commits unless its block raises.
@@ -197,7 +201,7 @@ class _SqlAttempt:
         while True:
             is_locking = False
             try:
-                with self._begin() as transaction:
+                with self._begin() as transaction, self._cancelling(transaction):
                     if (dialect := _DIALECTS.get(transaction.dialect)) is None:
                         raise InvalidConfiguration(
                             f"SQL steps support {', '.join(_DIALECTS)}, not {transaction.dialect}"
@@ -223,6 +227,27 @@ class _SqlAttempt:
                 # Another process may have created it meanwhile.
                 creation_error = str(error)
 
+    @contextlib.contextmanager
+    def _cancelling(self, transaction: Transaction) -> Iterator[None]:
+        """Lets an abort cancel the statements of a block, which ends before the commit."""
+        attempt = self._attempt
+        # SQLite's interrupt ends the transaction, so later statements could commit one by one.
+        if attempt.is_settling or transaction.lend is None or transaction.dialect != "postgresql":
+            yield
+            return
+        with contextlib.closing(Canceller()) as canceller, transaction.lend(canceller):
+            attempt.on_abort = canceller.start
+            try:
+                if attempt.is_aborted:
+                    raise asyncio.CancelledError
+                yield
+            except Exception as error:
+                if attempt.is_aborted and _QUERY_CANCELED in map(_state, _failures.chain(error)):
+                    raise asyncio.CancelledError from error
+                raise
+            finally:
+                attempt.on_abort = None
+
     def _restore(self, stored: bytes) -> tuple[object, bytes, int]:
         if stored.startswith(_CLAIM):
             self._is_permanent = True
@@ -239,12 +264,16 @@ def _backoff(failures: int) -> float:
     return random.SystemRandom().uniform(0, 0.002 * 2 ** min(failures, 9))
 
 
+def _state(error: BaseException) -> object:
+    return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
+
+
 def _is_conflict(error: BaseException) -> bool:
     """Whether the database asks for the transaction to be repeated."""
     return (
         isinstance(error, Exception)
         and any(
-            (getattr(link, "sqlstate", None) or getattr(link, "pgcode", None)) in ("40001", "40P01")
+            _state(link) in ("40001", "40P01")
             or getattr(link, "sqlite_errorname", "").startswith("SQLITE_BUSY")
             # MySQL's drivers give only the number of a deadlock.
             or (type(link).__name__ == "OperationalError" and link.args[:1] == (1213,))

@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any, ParamSpec, TypeVar, overload
 
+from ._sql_cancellation import Canceller
 from ._sql_steps import MAX_PAYLOAD, SqlStep, Transaction, transact
 from ._steps import Retry, Step
 from .errors import InvalidConfiguration
@@ -83,5 +84,13 @@ def _begin(using: str, is_recorded: bool, call: Callable[[], Any]) -> Iterator[T
         cursor.execute(re.sub(r":\w+", "%s", sql), [values[name] for name in re.findall(r":(\w+)", sql)])
         return cursor
 
+    def lend(canceller: Canceller) -> Any:
+        # The function can close its connection between statements, which returns it to a pool.
+        def around(statement: Callable[..., Any], *args: Any) -> Any:
+            with canceller.holding(None if connection.closed_in_transaction else connection.connection):
+                return statement(*args)
+
+        return connection.execute_wrapper(around)
+
     with _atomic(using), connection.cursor() as cursor:
-        yield Transaction(connection.vendor, execute, call)
+        yield Transaction(connection.vendor, execute, call, lend)

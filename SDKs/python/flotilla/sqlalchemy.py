@@ -12,6 +12,7 @@ from sqlalchemy.orm import Session
 from sqlalchemy.util import await_only, greenlet_spawn
 
 from ._session_turns import is_shared
+from ._sql_cancellation import Canceller
 from ._sql_steps import ENDED_BY_STEP, MAX_PAYLOAD, SqlStep, Transaction, transact
 from ._steps import Retry, Step
 from .errors import InvalidConfiguration, WrongState
@@ -93,7 +94,15 @@ def _begin(sessions: Callable[[], Any], is_async: bool, function: Callable[[Any]
         connection = session.connection()
         if _autocommits(connection):
             raise InvalidConfiguration("a SQL step needs a transaction, but its engine is in autocommit mode")
-        yield Transaction(connection.dialect.name, lambda sql, values: connection.execute(text(sql), values), call)
+        lend = None if is_async else functools.partial(_lend, connection)
+        yield Transaction(connection.dialect.name, lambda sql, row: connection.execute(text(sql), row), call, lend)
+
+
+def _lend(connection: Connection, canceller: Canceller) -> contextlib.AbstractContextManager[None]:
+    # The function can end the transaction, which returns the connection to its pool.
+    for end in "commit", "rollback":
+        event.listen(connection, end, lambda _: canceller.release())
+    return canceller.holding(connection.connection.driver_connection)
 
 
 @contextlib.contextmanager

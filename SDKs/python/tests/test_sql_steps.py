@@ -265,6 +265,82 @@ async def test_the_next_attempt_waits_for_an_abandoned_one_which_rolls_back(bank
     assert bank.cents == 1
 
 
+@only_postgres
+@pytest.mark.parametrize("library", ["sqlalchemy", "django"])
+def test_a_timeout_cancels_a_statement_that_waits_for_a_lock(bank, library, tmp_path):
+    url = bank.engine.url
+    database = {"NAME": url.database, "USER": url.username, "HOST": url.query["host"]}
+    program = f"""
+        import asyncio, flotilla.django, flotilla.sqlalchemy, sqlalchemy.orm
+        from django.conf import settings
+        from django.db import connection
+
+        settings.configure(DATABASES=dict(default=dict({database}, ENGINE="django.db.backends.postgresql")))
+        sessions = sqlalchemy.orm.sessionmaker(sqlalchemy.create_engine("{url}"))
+        retry = flotilla.Retry(attempts=2, delay=0.001)
+
+        def pay(execute):
+            execute("{ADD}; SET LOCAL lock_timeout = '10s'")
+            if flotilla.current_step().attempt == 1:
+                execute("SAVEPOINT keeps_the_next_attempt_waiting")
+                attempt = flotilla._attempts.current.get()
+                attempt.on_loop(lambda: attempt.abort(may_abandon=True))
+                try:
+                    execute("SELECT pg_advisory_lock(1)")
+                except Exception as error:
+                    print(type(error.__cause__).__name__)
+
+        @flotilla.django.step(retry=retry)
+        def with_django() -> None:
+            pay(connection.cursor().execute)
+
+        @flotilla.sqlalchemy.step(sessions, retry=retry)
+        def with_sqlalchemy(session) -> None:
+            pay(session.connection().exec_driver_sql)
+
+        @flotilla.workflow
+        async def order() -> None:
+            await with_{library}()
+
+        async def main():
+            async with flotilla.testing.simulation([order]) as sim:
+                await (await sim.start(order)).result()
+
+        asyncio.run(main())
+    """
+    with bank.engine.connect() as holder:
+        holder.execute(text("SELECT pg_advisory_lock(1)"))
+        done = python(program, tmp_path)
+    assert (done.stdout.strip(), bank.cents) == ("QueryCanceled", 1), done.stderr
+
+
+@only_postgres
+@pytest.mark.parametrize("end", [Session.rollback, Session.close, Session.commit])
+async def test_a_timeout_spares_a_connection_that_is_back_in_its_pool(bank, end):
+    engine, answers = create_engine(bank.engine.url, pool_size=1, max_overflow=0), []
+
+    @flotilla.sqlalchemy.step(sessionmaker(engine), retry=TWICE)
+    def pay(session) -> None:
+        if flotilla.current_step().attempt == 1:
+            with contextlib.suppress(flotilla.WrongState):
+                end(session)
+            session.close()
+            with engine.connect() as other:
+                time_out()
+                answers.append(other.scalar(text("SELECT 1 FROM pg_sleep(0.25)")))
+
+    assert (await result_of(calling(pay)), answers) == ("None", [1])
+    engine.dispose()
+
+
+@only_postgres
+async def test_a_step_may_put_a_schema_before_that_of_the_table(bank):
+    bank.execute("CREATE SCHEMA tenant", "CREATE TABLE tenant.accounts AS SELECT 7 AS cents")
+    (statement,) = re.findall("`(SET LOCAL search_path .*?)`", GUIDE)
+    pay = bank.step()(lambda session: session.execute(text(statement)) and add(session))
+    assert await result_of(calling(pay)) == "8"
+
+
 async def test_a_new_owner_waits_for_the_database_and_locks_earlier_owners_out(bank):
     outage, tokens = [], []
 

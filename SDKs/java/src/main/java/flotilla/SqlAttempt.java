@@ -47,6 +47,9 @@ final class SqlAttempt<T> {
                 stored = transact((CLAIM + UUID.randomUUID().toString()).getBytes(UTF_8));
             } catch (Exception e) {
                 if (isInDoubt && (stored = settle()) != null) break;
+                if (step.isAborted() && Errors.chain(e).stream().anyMatch(SQLException.class::isInstance)) {
+                    throw new Errors.BranchCancelled();
+                }
                 if (conflicts == CONFLICTS_MAX || !isConflict(e)) throw e;
                 backOff(conflicts);
             }
@@ -82,6 +85,7 @@ final class SqlAttempt<T> {
     /** Returns the committed result. Without a claim, it runs no code, and returns null if there is none. */
     private byte[] transact(byte[] claim) throws Exception {
         try (Connection connection = database.source.getConnection(); var transaction = new SqlTransaction(connection)) {
+            if (claim != null) transaction.cancelOnAbort(step.work);
             SqlTransaction.Row row = lock(connection, transaction, claim);
             if (!Arrays.equals(row.result(), claim)) {
                 setInDoubt(true);
@@ -91,7 +95,7 @@ final class SqlAttempt<T> {
                 throw new FlotillaException(ErrorCode.WRONG_STATE, "a later owner of the run has taken this step over");
             }
             if (claim != null) write(transaction, claim);
-            connection.commit();
+            transaction.commit();
             return claim == null ? null : json;
         }
     }
@@ -100,7 +104,7 @@ final class SqlAttempt<T> {
         try {
             return transaction.lock(key, step.fencingToken(), claim);
         } catch (SQLException e) {
-            if (isConflict(e) || connection.isClosed()) throw e;
+            if (isConflict(e) || connection.isClosed() || claim != null && step.isAborted()) throw e;
             connection.rollback();
         }
         SQLException creationError = null;

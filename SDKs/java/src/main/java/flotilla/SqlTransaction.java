@@ -20,6 +20,7 @@ final class SqlTransaction implements AutoCloseable {
     private final Connection connection;
     private final String product;
     private final boolean didAutoCommit;
+    private final SqlCanceller canceller = new SqlCanceller();
 
     SqlTransaction(Connection connection) throws SQLException {
         this.connection = connection;
@@ -32,9 +33,19 @@ final class SqlTransaction implements AutoCloseable {
         connection.setAutoCommit(false);
     }
 
+    void cancelOnAbort(Work work) {
+        // SQLite's interrupt ends the transaction, so later statements would commit one by one.
+        if (!product.equals("SQLite")) work.aborted.thenRun(() -> work.host.callBack(canceller::cancelUntilStopped));
+    }
+
+    void commit() throws SQLException {
+        canceller.stop();
+        connection.commit();
+    }
+
     void createTable() throws SQLException {
         boolean isPostgres = product.equals("PostgreSQL");
-        try (Statement create = connection.createStatement()) {
+        try (Statement create = canceller.watch(connection.createStatement())) {
             create.execute("CREATE TABLE IF NOT EXISTS flotilla_steps (step_key VARCHAR(64) PRIMARY KEY, "
                     + "fencing_token BIGINT NOT NULL, result " + (isPostgres ? "BYTEA" : "LONGBLOB") + ", created_at "
                     + (isPostgres ? "TIMESTAMPTZ" : "DATETIME") + " NOT NULL DEFAULT CURRENT_TIMESTAMP)");
@@ -68,7 +79,7 @@ final class SqlTransaction implements AutoCloseable {
     }
 
     private int update(String sql, Object... values) throws SQLException {
-        try (PreparedStatement statement = connection.prepareStatement(sql)) {
+        try (PreparedStatement statement = canceller.watch(connection.prepareStatement(sql))) {
             for (int i = 0; i < values.length; i++) statement.setObject(i + 1, values[i]);
             return statement.executeUpdate();
         }
@@ -85,7 +96,8 @@ final class SqlTransaction implements AutoCloseable {
                 throw new FlotillaException(ErrorCode.WRONG_STATE, ENDED_BY_STEP);
             }
             try {
-                return method.invoke(connection, arguments);
+                Object result = method.invoke(connection, arguments);
+                return result instanceof Statement statement ? canceller.watch(statement) : result;
             } catch (InvocationTargetException e) {
                 throw e.getCause();
             }
@@ -95,6 +107,7 @@ final class SqlTransaction implements AutoCloseable {
 
     @Override
     public void close() throws SQLException {
+        canceller.stop();
         // Turning autocommit on would commit, so it must not follow a failed rollback.
         connection.rollback();
         connection.setAutoCommit(didAutoCommit);

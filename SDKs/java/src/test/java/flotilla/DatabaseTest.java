@@ -16,6 +16,7 @@ import java.sql.DriverManager;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.IntStream;
@@ -212,6 +213,26 @@ class DatabaseTest {
             sql(c, ADD);
             timeOut(step);
         }));
+        assertEquals(1, sql(CENTS));
+    }
+
+    @Test
+    void aTimeoutCancelsAStatementThatWaitsForALock() throws SQLException {
+        try (Connection holder = DriverManager.getConnection(url)) {
+            sql(holder, "SELECT 1 FROM pg_advisory_lock(1)");
+            var state = new CompletableFuture<String>();
+            assertEquals("paid", pay(ONCE.retry(Retry.attempts(2)), "paid", (c, step) -> {
+                if (step.attempt() > 1) return;
+                sql(c, "SET LOCAL lock_timeout = '10s'");
+                timeOut(step);
+                try (var statement = c.prepareStatement("SELECT pg_advisory_lock(1)")) {
+                    statement.execute();
+                } catch (SQLException e) {
+                    state.complete(e.getSQLState());
+                }
+            }));
+            assertEquals("57014", get(state));
+        }
         assertEquals(1, sql(CENTS));
     }
 
