@@ -171,8 +171,8 @@ extension ReplayMarker {
             "a deadline passed while the run was not executing, and a message to '\(call.key.name)' could not be delivered "
                 + "on its side of that deadline; 'workflow history' has the times"
         case .unfinished:
-            "the handler of \(call.key) was cancelled before it had finished; a function that returns or continues as new "
-                + "must wait for its handlers first"
+            "the handler of \(call.key) was cancelled before it had finished; unless the run was cancelled or has "
+                + "failed, wait for the handlers before you return or continue as new"
         case .uncleaned: "the cleanup step \(call.key) has failed, and the run continues as new all the same"
         case .retried, .redone, .restarted, .written, .reserved, .settled, .contested, .dropped, .passed, .replaced,
             .inDoubt,

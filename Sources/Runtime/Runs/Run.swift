@@ -148,6 +148,17 @@ package struct Run: Sendable {
         package var registration: UInt64
     }
 
+    /// One box for both, because most runs have neither.
+    private struct CallerContext: Hashable, Sendable {
+        let trace: TraceContext?
+        let headers: RunHeaders?
+
+        init?(_ trace: TraceContext?, _ headers: RunHeaders?) {
+            guard trace != nil || headers != nil else { return nil }
+            (self.trace, self.headers) = (trace, headers)
+        }
+    }
+
     private struct Interruption: Hashable, Sendable {
         var time: Int64 = 0
         var pausedOwner: PausedOwner?
@@ -192,9 +203,7 @@ package struct Run: Sendable {
     /// Nil while it was told nothing, and waits for nothing from outside.
     @Sparse package var messages: RunMessages?
     package var attributes = RunAttributes()
-    /// The trace that the start was asked for in.
-    @Sparse package var trace: TraceContext?
-    package var headers: RunHeaders?
+    @Sparse private var caller: CallerContext?
     /// The run and step that this one was forked from.
     @Sparse package var fork: ForkRun.Origin?
     /// Nil while nobody who is known did something to it.
@@ -230,6 +239,17 @@ package struct Run: Sendable {
     @Sparse var queueRecord: QueueRecord?
     /// The time that something was recorded with last; 0 while the run has the group's times. See `place(_:)`.
     package var lastPlace: Int64 = 0
+
+    /// The trace that the start was asked for in.
+    package var trace: TraceContext? {
+        get { caller?.trace }
+        set { caller = CallerContext(newValue, headers) }
+    }
+
+    package var headers: RunHeaders? {
+        get { caller?.headers }
+        set { caller = CallerContext(trace, newValue) }
+    }
 
     /// When the run was last taken from an owner; 0 if never. A step that was reached by then may have had its effect.
     package var interruptedAt: Int64 {
@@ -327,7 +347,7 @@ package struct Run: Sendable {
         self.checkpoints = checkpoints
         self.messages = messages
         self.attributes = attributes
-        self.trace = trace
+        self.caller = CallerContext(trace, nil)
         self.fork = fork
         self.deeds = deeds
         self.relations = relations
