@@ -28,6 +28,7 @@ struct StartWithInfoTests {
             traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", tracestate: "a=b")
         full.start.options = StartOptions(queue: "q", key: "k", priority: 2, delay: .seconds(1), timeout: .seconds(2))
         full.start.signal = StartSignal(name: "s", value: [1], sender: "x")
+        full.start.headers = try RunHeaders(["tenant": "acme"])
         (full.newest, full.admitBelow) = (3, 20)
         #expect(unsetFields(of: full) == [] && unsetFields(of: full.start) == [])
         for var request in [full, StartRunRequest(WorkflowStart("w", input: []), id: "a", runID: runID)] {

@@ -126,7 +126,11 @@ extension ProgramExecution {
             return values
         case .identity:
             context.logger.debug("a random program logs")
-            return "\(context.runID) \(context.isTerminated) \(context.trace == nil)"
+            let header = await context.withHeaders(["name": name]) { context.headers["name"] ?? "" }
+            let origin =
+                "\(context.parentID ?? "") \(context.startedBy ?? "") \(context.scheduledAt ?? context.startedAt)"
+            return
+                "\(context.runID) \(context.isTerminated) \(context.trace == nil) \(header) \(origin) \(context.shouldContinueAsNew)"
         case .look:
             guard try await context.isCancelled(name), !isCleanup else { return "goes on" }
             throw WorkflowError(.cancelled, "the program saw the cancellation")
@@ -154,6 +158,7 @@ extension ProgramExecution {
                 for try await value in context.signals(signal) { return value.text }
                 return ""
             }
+        case .update where program.number % 2 == 1 && !isInStep: return try await handleUpdates(program)
         case .update:
             let request = try await context.withTimeout(limit) {
                 try await context.receive(WorkflowUpdate<Payload, Int>(ProgramNames.update))
@@ -171,6 +176,24 @@ extension ProgramExecution {
         default:
             let before = ended.value
             return "\(try await context.condition(program.name, within: limit) { [ended] in ended.value > before })"
+        }
+    }
+
+    private func handleUpdates(_ program: RandomProgram) async throws -> String {
+        let seen = context.variable("")
+        let update = WorkflowUpdate<Payload, Int>(ProgramNames.update)
+        let validator: @Sendable (Payload) throws -> Void = { _ in
+            if !seen.value.isEmpty { throw MadeToFail(step: "validator") }
+        }
+        let handler = MessageHandler.on(update, validator: validator) { [context] input in
+            try await context.sleep(for: program.duration)
+            seen.update { $0 += input.text }
+            return 1
+        }
+        return try await context.withHandlers([handler]) {
+            try await context.sleep(for: program.duration * 4, name: program.name)
+            try await context.waitForHandlers()
+            return seen.value
         }
     }
 
