@@ -37,15 +37,34 @@ def separate_loops() -> None:
         _trace(threading.get_native_id())
 
 
+def _swap_task(loop: Any, task: Any) -> Any:
+    """Replaces the current task. From Python 3.14 on, it belongs to the system's thread instead of the loop."""
+    return vars(asyncio.tasks)["_swap_current_task"](loop, task) if sys.version_info >= (3, 14) else None
+
+
+def _leave_loop() -> tuple[Any, Any] | None:
+    """Clears the running loop and its current task, and returns both."""
+    if (loop := asyncio._get_running_loop()) is None:
+        return None
+    task = _swap_task(loop, None)
+    asyncio._set_running_loop(None)
+    return loop, task
+
+
 @functools.cache
 def _trace(thread: int) -> None:
-    loops: weakref.WeakKeyDictionary[Any, asyncio.AbstractEventLoop] = weakref.WeakKeyDictionary()
+    loops: weakref.WeakKeyDictionary[Any, tuple[Any, Any]] = weakref.WeakKeyDictionary()
+    # Another greenlet may have left its loop running before this trace.
+    owner = getattr(asyncio._get_running_loop(), "_thread_id", None)
+    earlier = {} if owner in (None, threading.get_ident()) else {owner: _leave_loop()}
 
     def switch(event: str, greenlets: tuple[Any, Any]) -> None:
         origin, target = greenlets
-        if (loop := asyncio._get_running_loop()) is not None:
-            loops[origin] = loop
-        asyncio._set_running_loop(loops.pop(target, None))
+        if left := _leave_loop():
+            loops[origin] = left
+        if resumed := loops.pop(target, None) or earlier.pop(id(target), None):
+            asyncio._set_running_loop(resumed[0])
+            _swap_task(*resumed)
         if previous is not None:
             previous(event, greenlets)
         while target in _inherited:

@@ -115,6 +115,13 @@ def _is_run_cancelled(problem: object) -> bool:
     return isinstance(problem, RunCancelled)
 
 
+def _repeats_cancellation(caller: types.FrameType | None) -> bool:
+    """Whether a `TaskGroup` cancels its parent again while it raises the run's cancellation, as from Python 3.13 on."""
+    if caller is None or caller.f_code.co_qualname not in ("TaskGroup._aexit", "TaskGroup.__aexit__"):
+        return False
+    return any(map(_is_run_cancelled, getattr(caller.f_locals["self"], "_errors", ())))
+
+
 class _StoppedError(RunCancelled, asyncio.CancelledError):
     """Both the run's cancellation and its caller have ended a task, so the handlers of either apply."""
 
@@ -173,6 +180,9 @@ class Branch(asyncio.Task[Any]):
 
     def cancel(self, msg: Any = None) -> bool:
         loop = cast(WorkflowLoop, self.get_loop())
+        if loop.has_heard and _repeats_cancellation(sys._getframe().f_back):
+            # That would cancel the first step of the handler around the group.
+            return True
         if self.unwinding and not loop.waits_in_cleanup(self):
             self.unwinding = 0
         if not self.done() and (problem := _failure_of_group(sys._getframe().f_back, self)) is not None:
