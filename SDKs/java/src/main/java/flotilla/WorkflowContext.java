@@ -282,7 +282,7 @@ public final class WorkflowContext extends RunContext {
     /**
      * Runs a branch for each signal of a kind, from now until the function ends. It does not wait.
      *
-     * <p>Handlers start in the order of their messages, and take turns like other branches. Those that still run when the
+     * <p>Handlers start in the order of their messages, and interleave like other branches. Those that still run when the
      * function ends are cancelled, so call {@link #awaitHandlers} first. An exception cancels the function, and fails
      * the run.
      *
