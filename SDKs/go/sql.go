@@ -28,20 +28,50 @@ type Database struct {
 //
 // The code must not commit or roll back: it returns nil to commit, and an error to roll back. It is repeated after a
 // serialization failure or a deadlock.
+//
+// Options: Attempts, Key, and Retry without a TotalTimeout.
 func SQLStep[T any](
 	w *Context, db *Database, name string, code func(ctx context.Context, tx *sql.Tx) (T, error), opts ...Option,
-) (T, error) {
+) (value T, err error) {
+	if err := checkSQLOptions(opts); err != nil {
+		return value, err
+	}
 	return Step(w, name, func(ctx context.Context) (T, error) { return transact(ctx, db, name, code) }, opts...)
 }
 
 // Do is SQLStep for code without a result.
 func (db *Database) Do(w *Context, name string, code func(ctx context.Context, tx *sql.Tx) error, opts ...Option) error {
+	if err := checkSQLOptions(opts); err != nil {
+		return err
+	}
 	return Do(w, name, db.action(name, code), opts...)
 }
 
 // Undo is Saga.Undo for code that commits as in SQLStep.
 func (db *Database) Undo(s *Saga, name string, code func(ctx context.Context, tx *sql.Tx) error, opts ...Option) error {
+	if err := checkSQLOptions(opts); err != nil {
+		// The saga fails even if its code ignores the error, as in Saga.Undo.
+		if _, misuse := s.w.caller(); misuse == nil && s.err == nil {
+			s.err = err
+		}
+		return err
+	}
 	return s.Undo(name, db.action(name, code), opts...)
+}
+
+// checkSQLOptions refuses options that can prevent the attempt that finds the commit of a lost node.
+func checkSQLOptions(opts []Option) error {
+	const refusal = "a SQL step cannot take %s, because it could commit and still fail; %s"
+	var o options
+	for _, option := range opts {
+		if option != nil && option.apply(&o) == "AtMostOnce" {
+			return newError(ErrInvalidInput, refusal, "AtMostOnce", "it commits only once without that option")
+		}
+	}
+	if o.group("retry")["totalTimeout"] != nil {
+		return newError(ErrInvalidInput, refusal, "TotalTimeout", "use Attempts and AttemptTimeout")
+	}
+	return nil
 }
 
 func (db *Database) action(name string, code func(context.Context, *sql.Tx) error) func(context.Context) error {

@@ -260,3 +260,29 @@ func TestAnInterceptorCannotFailASQLStepThatHasCommitted(t *testing.T) {
 		equal(t, strings.Contains(log.String(), "metrics are down"), true)
 	}
 }
+
+func TestOptionsThatCouldFailACommittedSQLStepAreRefused(t *testing.T) {
+	for name, option := range map[string]flotilla.Option{
+		"AtMostOnce": flotilla.AtMostOnce(), "TotalTimeout": flotilla.Retry{TotalTimeout: time.Hour},
+	} {
+		fake := new(fakeBank)
+		db := fake.database(t)
+		var refusals [4]error
+		_, err := runOnce(t, flotilla.Config{}, func(w *flotilla.Context) (int, error) {
+			_, refusals[0] = flotilla.SQLStep(w, db, "debit", func(ctx context.Context, tx *sql.Tx) (int, error) {
+				return 0, takeCent(ctx, tx)
+			}, option)
+			refusals[1] = db.Do(w, "fee", takeCent, option)
+			_, refusals[2] = flotilla.Compensating(w, func(w *flotilla.Context, saga *flotilla.Saga) (int, error) {
+				refusals[3] = db.Undo(saga, "refund", takeCent, option)
+				return 0, nil
+			})
+			return 0, nil
+		})
+		must(t, err)
+		for _, refusal := range refusals {
+			fails(t, refusal, flotilla.ErrInvalidInput, "a SQL step cannot take "+name)
+		}
+		equal(t, fake.cents(), 0)
+	}
+}

@@ -18,7 +18,15 @@ from ._decoding import convert, parse
 from ._encoding import log
 from ._sql_cancellation import Canceller
 from ._steps import Retry, Step
-from .errors import FlotillaError, InvalidConfiguration, OutcomeUnknown, ResultTooLarge, WrongState
+from .errors import (
+    FlotillaError,
+    InvalidConfiguration,
+    InvalidInput,
+    OutcomeUnknown,
+    ResultTooLarge,
+    Unencodable,
+    WrongState,
+)
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -68,6 +76,8 @@ class Transaction(NamedTuple):
     call: Callable[[], Any]
     #: Lends the connection to a canceller for a block. An async driver cancels with its task instead.
     lend: Callable[[Canceller], contextlib.AbstractContextManager[object]] | None
+    #: Raises if the function has done something that must not commit. The step then fails permanently.
+    check: Callable[[], None] = lambda: None
 
 
 #: Opens a transaction, which commits unless its block raises.
@@ -84,10 +94,9 @@ class SqlStep(Step[P, R]):
         supplied: int,
         name: str | None,
         retry: Retry | None,
-        at_most_once: bool,
     ) -> None:
         """`run` takes whether the call is recorded, and its arguments. It adds the first `supplied` ones itself."""
-        super().__init__(function, name, retry, at_most_once)
+        super().__init__(function, name, retry, False)
         signature = inspect.signature(function)
         if len(parameters := list(signature.parameters.values())) < supplied:
             raise TypeError(f"step {self.name} must take the session as its first argument")
@@ -99,6 +108,15 @@ class SqlStep(Step[P, R]):
         self.function, self._recorded = functools.partial(run, False), functools.partial(run, True)
         for each in self, self.function, self._recorded:
             vars(each)["__signature__"] = signature
+
+    def _configure(self, key: object, retry: Retry | None, at_most_once: bool) -> None:
+        super()._configure(key, retry, at_most_once)
+        # Only a further attempt can find the commit of a lost node.
+        refusal = "SQL step {} cannot take {}, because it could commit and still fail; {}"
+        if at_most_once:
+            raise InvalidInput(refusal.format(self.name, "at_most_once", "it commits only once without that option"))
+        if retry is not None and retry.total_timeout is not None:
+            raise InvalidInput(refusal.format(self.name, "total_timeout", "use attempts and attempt_timeout"))
 
     def _bind(self, *args: Any, **kwargs: Any) -> None:
         recorded = self._copy()
@@ -163,9 +181,11 @@ class _SqlAttempt:
             return self._restore(stored)
         result = transaction.call()
         try:
+            transaction.check()
             payload, flags = self._attempt.encode(result)
             if len(payload) > self._max_payload:
                 raise ResultTooLarge(f"the result takes {len(payload)} bytes, the limit is {self._max_payload}")
+            self._check_decoding(payload)
         except Exception:
             self._is_permanent = True
             raise
@@ -173,6 +193,14 @@ class _SqlAttempt:
             raise WrongState(ENDED_BY_STEP)
         self._set_settling(True)
         return result, payload, flags
+
+    def _check_decoding(self, payload: bytes) -> None:
+        """Refuses a result that would pause the run after the commit."""
+        if codec := self._attempt.invocation.result:
+            try:
+                convert(codec.decode, _parse(payload))
+            except ValueError as error:
+                raise Unencodable(f"the result does not decode as its declared type: {error}") from error
 
     def _settle(self) -> bytes | None:
         """Waits until the database tells what has committed. Earlier owners cannot commit afterwards."""
@@ -252,12 +280,16 @@ class _SqlAttempt:
         if stored.startswith(_CLAIM):
             self._is_permanent = True
             raise OutcomeUnknown(f"an earlier attempt has committed without a result: {ENDED_BY_STEP}")
-        value = parse(_defaults.unmarked(_field_sets.unlisted(stored)))
+        value = _parse(stored)
         # The payload is recorded as it is, so the workflow reports one that does not fit its type.
         with contextlib.suppress(Exception):
             if codec := self._attempt.invocation.result:
                 value = convert(codec.decode, value)
         return value, stored, frames.INEXACT if b"{" in stored else 0
+
+
+def _parse(payload: bytes) -> Any:
+    return parse(_defaults.unmarked(_field_sets.unlisted(payload)))
 
 
 def _backoff(failures: int) -> float:

@@ -40,7 +40,6 @@ def step(
     *,
     name: str | None = None,
     retry: Retry | None = None,
-    at_most_once: bool = False,
     max_payload: int = MAX_PAYLOAD,
 ) -> _Decorator[S]:
     """Declares a step whose writes and result commit together. If it runs again, it returns the stored result.
@@ -64,7 +63,7 @@ def step(
             return await greenlet_spawn(transact, begin, is_recorded, max_payload, _sleep_on_loop)
 
         runner = run_async if inspect.iscoroutinefunction(function) else run
-        return SqlStep(function, runner, 1, name, retry, at_most_once)
+        return SqlStep(function, runner, 1, name, retry)
 
     return declare
 

@@ -12,7 +12,7 @@ import pytest
 from sqlalchemy import NullPool, create_engine, event, text
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
-from sqlalchemy.orm import Session, sessionmaker
+from sqlalchemy.orm import DeclarativeBase, Mapped, MappedAsDataclass, Session, mapped_column, sessionmaker
 from sqlalchemy.util import await_only
 
 import flotilla
@@ -415,6 +415,12 @@ def test_a_django_step_commits_once_and_rolls_back_a_failure(bank, tmp_path):
         settings.configure(DATABASES=dict(default={database}))
         django.setup()
 
+        def commit_without_answer():
+            del connection.commit
+            connection.commit()
+            connection.connection.close()
+            connection.cursor().execute("")
+
         @flotilla.django.step(retry=flotilla.Retry(attempts=2))
         def pay(then: str) -> str:
             connection.cursor().execute("{ADD}")
@@ -433,8 +439,7 @@ def test_a_django_step_commits_once_and_rolls_back_a_failure(bank, tmp_path):
                 await sim.fail_step(pay, after_effect=True)
                 for then in (
                     "None",
-                    "transaction.on_commit(lambda: [connection.connection.close(), connection.cursor().execute('')])"
-                    if connection.vendor == "postgresql" else "transaction.on_commit(lambda: 1 / 0)",
+                    "setattr(connection, 'commit', commit_without_answer)",
                     "1 / 0",
                     "transaction.commit()",
                     "transaction.set_rollback(True)",
@@ -473,3 +478,90 @@ async def test_an_interceptor_cannot_fail_a_step_that_has_committed(bank, caplog
     async with node_with(workflow, interceptors=[measure]) as node:
         assert (await (await node.start(workflow)).result(), bank.cents) == ("1", 1)
     assert "metrics are down" in caplog.text
+
+
+async def test_a_row_that_the_workflow_could_not_decode_rolls_back(bank):
+    class Base(MappedAsDataclass, DeclarativeBase):
+        pass
+
+    class Account(Base):
+        __tablename__ = "accounts"
+        id: Mapped[str] = mapped_column(primary_key=True)
+
+    @bank.step(retry=TWICE)
+    def create(session) -> Account:
+        assert flotilla.current_step().attempt == 1
+        session.add(row := Account("bob"))
+        return row
+
+    assert "pass its ID" in await result_of(calling(create))
+    assert bank.execute("SELECT count(*) FROM accounts") == 1
+
+
+def test_options_that_could_fail_a_committed_step_are_refused():
+    declare, limited = functools.partial(flotilla.sqlalchemy.step, sessionmaker()), flotilla.Retry(2, total_timeout=9)
+    with pytest.raises(flotilla.InvalidInput, match="total_timeout"):
+        declare(retry=limited)(add)
+    with pytest.raises(flotilla.InvalidInput, match="total_timeout"):
+        declare()(add).options(retry=limited)
+    with pytest.raises(flotilla.InvalidInput, match="at_most_once"):
+        declare()(add).options(at_most_once=True)
+
+
+def test_a_django_step_refuses_work_that_could_be_lost_or_repeated(tmp_path):
+    bank, other = Bank(f"sqlite:///{tmp_path}/default"), Bank(f"sqlite:///{tmp_path}/other")
+    databases = {n: {"ENGINE": "django.db.backends.sqlite3", "NAME": f"{tmp_path}/{n}"} for n in ("default", "other")}
+    write = f"connections['other'].cursor().execute('{ADD}')"
+    cases = [
+        (False, "on_commit(send)", "failed .*send.*following step.*best_effort_on_commit"),
+        (False, "with atomic(): on_commit(send); set_rollback(True)", "paid"),
+        (True, "on_commit(partial(int, 'bad')); on_commit(send)", "sent paid"),
+        (True, "on_commit(send); float('bad')", "again failed"),
+        (True, f"on_commit(lambda: {write})", "paid"),
+        (False, write, "failed .*'other'"),
+        (False, f"with suppress(Exception): {write}", "failed .*'other'"),
+        (False, "connections['other'].cursor().execute('SELECT 1')", "paid"),
+    ]
+    program = f"""
+        import asyncio, flotilla.django
+        from contextlib import suppress
+        from functools import partial
+        from django.conf import settings
+        from django.db import connections
+        from django.db.transaction import atomic, on_commit, set_rollback
+
+        settings.configure(DATABASES={databases})
+
+        @flotilla.step
+        async def send() -> None:
+            print("sent", end=" ")
+
+        def pay(then: str) -> str:
+            if flotilla.current_step().attempt > 1:
+                print("again", end=" ")
+            connections["default"].cursor().execute("{ADD}")
+            exec(then)
+            return "paid"
+
+        @flotilla.workflow
+        async def order(index: int) -> str:
+            accepts, then, _ = {cases}[index]
+            options = dict(best_effort_on_commit=True) if accepts else dict()
+            try:
+                return await flotilla.django.step(pay, retry=flotilla.Retry(2), **options)(then)
+            except flotilla.StepFailed as error:
+                return "failed " + str(error)
+
+        async def main():
+            async with flotilla.testing.simulation([order]) as sim:
+                for index in range({len(cases)}):
+                    print(await (await sim.start(order, index)).result())
+
+        asyncio.run(main())
+        flotilla.django.step(lambda: on_commit(lambda: print("plain")))()
+    """
+    done = python(program, tmp_path)
+    for line, pattern in zip(done.stdout.splitlines(), [case[2] for case in cases] + ["plain"], strict=True):
+        assert re.match(pattern, line), done.stderr
+    assert "invalid literal for int" in done.stderr
+    assert (bank.cents, other.cents) == (4, 1)

@@ -9,7 +9,7 @@ import javax.sql.DataSource;
  * returns its result from the table {@code flotilla_steps}, which is created if it is missing. Instances are immutable.
  *
  * <p>The code of a step returns to commit, and throws to roll back. It is repeated after a serialization failure or a
- * deadlock.
+ * deadlock. {@link StepOptions#atMostOnce} and {@link Retry#totalTimeout} are refused.
  */
 public final class Database {
     /**
@@ -62,7 +62,7 @@ public final class Database {
     public <T> T step(
             WorkflowContext w, String name, TypeRef<T> type, StepOptions options, SqlFunction<? extends T> code) {
         Objects.requireNonNull(code, "code");
-        return w.step(name, type, options, step -> new SqlAttempt<>(this, step, name, type, code).run());
+        return w.step(name, type, checked(options), step -> new SqlAttempt<>(this, step, name, type, code).run());
     }
 
     /** Runs a transaction as a step without a result. */
@@ -72,7 +72,7 @@ public final class Database {
 
     /** Runs a transaction as a step with options and without a result. */
     public void step(WorkflowContext w, String name, StepOptions options, SqlAction code) {
-        w.step(name, options, action(name, code));
+        w.step(name, checked(options), action(name, code));
     }
 
     /** Registers a transaction as an undo step. */
@@ -82,7 +82,16 @@ public final class Database {
 
     /** Registers a transaction as an undo step with options. */
     public void undo(Compensation saga, String name, StepOptions options, SqlAction code) {
-        saga.undo(name, options, action(name, code));
+        saga.undo(name, checked(options), action(name, code));
+    }
+
+    /** Refuses options that can prevent the attempt that finds the commit of a lost node. */
+    private static StepOptions checked(StepOptions options) {
+        Check.that(!options.isAtMostOnce, "a SQL step cannot take atMostOnce, because it could commit and still fail; "
+                + "it commits only once without that option");
+        Check.that(options.retry == null || options.retry.json.get("totalTimeout").isNull(),
+                "a SQL step cannot take totalTimeout, because it could commit and still fail; use attempts and attemptTimeout");
+        return options;
     }
 
     private StepAction action(String name, SqlAction code) {

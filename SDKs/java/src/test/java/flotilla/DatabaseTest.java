@@ -3,6 +3,7 @@ package flotilla;
 import static flotilla.Fixtures.assertContains;
 import static flotilla.Fixtures.get;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.InvocationTargetException;
@@ -14,6 +15,7 @@ import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -150,6 +152,22 @@ class DatabaseTest {
             assertEquals("true", get(run.result()));
         }
         assertEquals(-5, sql(CENTS));
+    }
+
+    @Test
+    void optionsThatCouldFailACommittedStepAreRefused() throws SQLException {
+        Database.SqlAction add = (connection, step) -> sql(connection, ADD);
+        for (var options : List.of(ONCE.atMostOnce(), ONCE.retry(Retry.forever().totalTimeout(Duration.ofHours(1))))) {
+            var workflow = Fixtures.workflow("order", w -> w.compensating(saga -> {
+                assertThrows(FlotillaException.class, () -> bank.step(w, "pay", options, add));
+                assertThrows(FlotillaException.class, () -> bank.step(w, "pay", Integer.class, options, (c, step) -> 1));
+                return assertThrows(FlotillaException.class, () -> bank.undo(saga, "refund", options, add)).getMessage();
+            }));
+            try (Simulation simulation = Simulation.builder().add(workflow).open()) {
+                assertContains("could commit and still fail", get(Fixtures.start(simulation, workflow).result()));
+            }
+        }
+        assertEquals(0, sql(CENTS));
     }
 
     @Test
