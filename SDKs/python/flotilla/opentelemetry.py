@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import Any
 
 try:
-    from opentelemetry import context, propagate, trace
+    from opentelemetry import baggage, context, propagate, trace
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 except ModuleNotFoundError as error:
     error.add_note("Install it with: pip install 'flotilla-workflows[opentelemetry]'")
@@ -73,9 +73,14 @@ def _parent(call: InterceptedCall) -> context.Context:
 
 
 def _context_of_message(call: InterceptedCall, execution: Execution) -> context.Context:
-    values = _parent(call)
+    of_start, values = execution.facts.get("headers", {}), context.get_current()
+    if call.headers.get("baggage") != of_start.get("baggage"):
+        # The propagator adds to the current baggage, which is that of the start.
+        values = baggage.clear(values)
+    with _attached(values):
+        values = _parent(call)
     # A message without a trace shows the headers of the run's start.
-    if _span_in(values) == _span_in(propagate.extract(execution.facts.get("headers", {}))):
+    if _span_in(values) == _span_in(propagate.extract(of_start)):
         return trace.set_span_in_context(trace.get_current_span(), values)
     return values
 

@@ -6,7 +6,7 @@ import json
 
 import httpx
 import pytest
-from opentelemetry import trace
+from opentelemetry import baggage, trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -90,3 +90,21 @@ async def test_without_a_provider_the_context_still_reaches_steps(simulate) -> N
 
     async with simulate([look], nodes=1, interceptors=[tracing]) as sim:
         assert await (await sim.start(look, traceparent=TRACEPARENT)).result() == 7
+
+
+async def test_the_baggage_of_a_message_replaces_that_of_the_start(simulate) -> None:
+    look = flotilla.Update("look", str, dict[str, str])
+
+    @flotilla.workflow
+    async def account() -> None:
+        async def handle(_: str) -> dict[str, str]:
+            return await flotilla.step(lambda: dict(baggage.get_all()))()
+
+        look.handle(handle)
+        await asyncio.sleep(3600)
+
+    async with simulate([account], nodes=1, interceptors=[tracing]) as sim:
+        run = await sim.start(account, headers={"baggage": "user=ann"})
+        assert await run.update(look, "", headers={"baggage": "team=ops"}) == {"team": "ops"}
+        assert await run.update(look, "", headers={"baggage": ""}) == {}
+        assert await run.update(look, "") == {"user": "ann"}
