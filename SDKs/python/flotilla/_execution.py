@@ -31,6 +31,7 @@ _IN_BRANCH = options(inBranch=True)
 _EFFECTS = frozenset(
     {frames.STEP, frames.CHILD, frames.CALL_OBJECT, frames.TASK, frames.GRAPH, frames.SIGNAL, frames.SLEEP}
 )
+_BLOCKED_WAITS_MAX = 100
 _HELD = options(held=True)
 _HANDLING = options(handling=True)
 # Histories from before this patch left a blocked task of a cancelled run to its timeout.
@@ -168,6 +169,8 @@ class Execution(WorkflowLoop):
         is_idle = self.drain()
         while is_idle and self.has_heard and not self.is_held and self._cancel_blocked_task():
             is_idle = self.drain()
+        if is_idle and self.is_abandoned:
+            is_idle = self._cancel_blocked_cleanup()
         if not is_idle:
             self.pause("the workflow function is in a busy loop; wait with flotilla.condition or a sleep instead")
         if self.conditions and not self.is_held:
@@ -189,6 +192,28 @@ class Execution(WorkflowLoop):
                 future.set_exception(RunCancelled("the workflow was cancelled; clean up and rethrow this error"))
                 return True
         return False
+
+    def _cancel_blocked_cleanup(self) -> bool:
+        """Cancels the tasks that nothing can wake after a handler's failure. Returns false for a busy loop."""
+        for _ in range(_BLOCKED_WAITS_MAX * len(self.branches) + 1):
+            if self._is_silent or self.is_held or (self.handlers is not None and self.handlers.waits):
+                return True
+            if not all(map(self._waits_only_for_tasks, self.calls.values())):
+                return True
+            blocked = next((branch for branch in reversed(self.branches.values()) if branch.is_blocked), None)
+            if blocked is None:
+                return True
+            blocked.cancel()
+            if not self.drain():
+                break
+        return False
+
+    def _waits_only_for_tasks(self, call: Call | Timer) -> bool:
+        """Whether a call is a running shield, or a map whose items are being cancelled."""
+        return call.number in self._scopes or (
+            isinstance(call, Call)
+            and any(each.caller is call.branch and each.cancelling() for each in self._scopes.values())
+        )
 
     def _may_interrupt(self, branch: Branch) -> bool:
         """Asks for a patch if a timeout or a map is open. Its reply starts another turn."""

@@ -34,6 +34,8 @@ class Handler:
     #: Its wait has got the run's cancellation.
     has_heard: bool = False
     context: contextvars.Context = field(default_factory=contextvars.copy_context)
+    #: The saga that it belongs to, or the root.
+    owner: Scope = field(init=False)
 
     @property
     def label(self) -> str:
@@ -65,8 +67,6 @@ class Handlers:
         #: The calls that have no message yet.
         self.waits: dict[int, Handler] = {}
         self._running: dict[Branch, tuple[Scope, Handler]] = {}
-        self._decoding = asyncio.Lock()
-        self._unstarted = 0
         self._is_closed = False
         #: The error of a signal's handler, which fails the run.
         self.failure: BaseException | None = None
@@ -74,15 +74,33 @@ class Handlers:
     def add(self, handler: Handler) -> None:
         if handler.label in self._by_label:
             raise DuplicateStep(f"{handler.label} has a handler already")
-        self._wait(handler)
-        self._by_label[handler.label] = handler
+        if handler.owner.kind != "failing saga":
+            self._wait(handler)
+            self._by_label[handler.label] = handler
+
+    def release(self, saga: Scope) -> bool:
+        """Removes the handlers of a failing saga, or passes those of a successful one on. Returns whether it had any.
+
+        Their waits are made again, because the engine would leave them in the map or the shield around the saga.
+        """
+        for number, handler in list(self.waits.items()):
+            if handler.owner is saga:
+                self._execution.post(frames.CANCEL, number)
+                del self.waits[number]
+        owned = [handler for handler in self._by_label.values() if handler.owner is saga]
+        for handler in owned:
+            del self._by_label[handler.label]
+            if saga.kind == "saga" and saga.outer is not None:
+                handler.owner = saga.outer.saga()
+                self.add(handler)
+        return bool(owned)
 
     def _wait(self, handler: Handler) -> None:
         if self._is_closed:
             return
         number = self._execution.last_number = self._execution.last_number + 1
         how = options(update=handler.output is not None, type=handler.type, validates=handler.validator is not None)
-        self._execution.post(frames.HANDLE, number, 0, handler.has_heard, handler.name, how)
+        self._execution.post(frames.HANDLE, number, handler.owner.number, handler.has_heard, handler.name, how)
         self.waits[number] = handler
 
     def resolve(self, number: int, kind: int, payload: bytes) -> None:
@@ -97,24 +115,16 @@ class Handlers:
         handler, execution = self.waits.pop(number), self._execution
         self._wait(handler)
         branch = execution.create_task(self._run(handler, payload), context=handler.context_of(facts))
-        branch.scope = Scope(number, execution.root)
+        branch.scope = Scope(number, handler.owner, "handler")
         self._running[branch] = branch.scope, handler
         if self._is_closed:
             branch.cancel()
         return branch
 
     async def _run(self, handler: Handler, payload: bytes) -> bytes:
-        execution, is_behind = self._execution, self._unstarted > 0
-        self._unstarted += 1
-        try:
-            # Recording a message's defaults takes a turn, in which a later message must not overtake it.
-            async with self._decoding:
-                value = await execution.decode(handler.decode, payload, handler.label)
-        finally:
-            self._unstarted -= 1
-        if is_behind:
-            # The validator has not seen what the earlier handlers did.
-            handler.validate(value)
+        execution = self._execution
+        # The engine delivers no other message while it records the defaults of this one.
+        value = await execution.decode(handler.decode, payload, handler.label)
         call = functools.partial(_result, handler, value)
         if execution.host.interceptors:
             return await _interceptors.around(execution, "handler", handler.name, call)
@@ -149,7 +159,10 @@ class Handlers:
 
     def verdict(self, name: str, facts: bytes, payload: bytes) -> bytes:
         """Returns the error of an update's validator, or null."""
-        handler, execution = self._by_label[f"update '{name}'"], self._execution
+        handler, execution = self._by_label.get(f"update '{name}'"), self._execution
+        if handler is None:
+            # Its saga has failed since the query was sent.
+            return encode(None)
         try:
             value = convert(handler.decode, parse(_field_sets.unlisted(payload)))
         except (ValueError, RecursionError):
@@ -185,7 +198,7 @@ def register(handler: Handler) -> None:
     """Gives the current run's messages of one name to a handler."""
     execution = required("handle")
     # This refuses a query handler, a validator or a predicate.
-    execution.branch()
+    handler.owner = execution.branch().scope.saga()
     if execution.handlers is None:
         execution.handlers = Handlers(execution)
     execution.handlers.add(handler)
@@ -195,5 +208,6 @@ async def wait_for_handlers(*, stop: bool = False) -> None:
     """Waits until no handler is running.
 
     With `stop`, this execution starts no further handler. After `continue_as_new`, the next one gets their messages.
+    After a return, those are lost.
     """
     await required("wait_for_handlers").call(frames.AWAIT_HANDLERS, "", options(stop=stop)).reply()

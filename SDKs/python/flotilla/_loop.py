@@ -10,7 +10,7 @@ import types
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Generator
 from contextvars import Context
-from typing import Any, NoReturn, cast
+from typing import Any, Literal, NoReturn, cast
 
 from . import _refusals, _tracebacks
 from ._failures import is_interrupt
@@ -23,13 +23,16 @@ _ROUNDS_MAX = 500_000
 _UNWINDINGS_MAX = 100
 _STOPPED_PATCH = "flotilla.await-stopped-task"
 
+ScopeKind = Literal["plain", "saga", "failing saga", "handler"]
+
 
 class Scope:
     """A part of the workflow function that the engine knows by number."""
 
-    __slots__ = ("is_open", "number", "outer")
+    __slots__ = ("is_open", "kind", "number", "outer")
 
-    def __init__(self, number: int, outer: "Scope | None") -> None:
+    def __init__(self, number: int, outer: "Scope | None", kind: ScopeKind = "plain") -> None:
+        self.kind = kind
         self.number = number
         self.outer = outer
         self.is_open = True
@@ -40,6 +43,20 @@ class Scope:
         while not scope.is_open and scope.outer is not None:
             scope = scope.outer
         return scope
+
+    def saga(self) -> "Scope":
+        """Returns the nearest open saga, or else the root."""
+        scope = self
+        while scope.outer is not None and not (scope.is_open and scope.kind in ("saga", "failing saga")):
+            scope = scope.outer
+        return scope
+
+    def is_handler_outside(self, saga: "Scope") -> bool:
+        """Whether this is part of a handler that neither belongs to a saga nor has opened it."""
+        scope = self
+        while scope.outer is not None and scope.kind != "handler":
+            scope = scope.outer
+        return not scope.contains(saga) and not saga.contains(scope)
 
     def contains(self, inner: "Scope | None") -> bool:
         """Whether a scope is this one, or inside it."""
@@ -237,10 +254,15 @@ class Branch(asyncio.Task[Any]):
         return None if self.has_heard else self._missed
 
     @property
+    def is_blocked(self) -> bool:
+        """Whether the task waits for a plain future, as in a queue, a lock or an event."""
+        future = getattr(self, "_fut_waiter", None)
+        return isinstance(future, OrderedFuture) and not future.done()
+
+    @property
     def plain_wait(self) -> OrderedFuture | None:
         """The plain future that the task waits for, unless the task has got the run's cancellation."""
-        future = getattr(self, "_fut_waiter", None)
-        return future if not self.has_heard and isinstance(future, OrderedFuture) and not future.done() else None
+        return getattr(self, "_fut_waiter", None) if not self.has_heard and self.is_blocked else None
 
     def uncancel(self) -> int:
         remaining = super().uncancel()

@@ -1,5 +1,6 @@
 """Parts of a workflow function that the engine runs: compensation and maps."""
 
+import asyncio
 import contextvars
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from dataclasses import dataclass
@@ -49,7 +50,7 @@ class Compensation:
         self._missed_before = call.branch.missed_cancellation
         self._depth = _cleanup.depth()
         self._joins = bool(call.enter_flags & frames.JOINS)
-        self._scope = call.branch.scope = Scope(call.number, call.branch.scope)
+        self._scope = call.branch.scope = Scope(call.number, call.branch.scope, "saga")
         return self
 
     async def __aexit__(
@@ -67,7 +68,10 @@ class Compensation:
         if branch.scope is scope:
             branch.scope = scope.outer
         execution.pause_if_refused(problem)
-        has_tasks = problem is not None and self._joins and bool(_tasks_in(scope, execution))
+        if problem is not None:
+            scope.kind = "failing saga"
+        has_handlers = execution.handlers is not None and execution.handlers.release(scope)
+        has_tasks = problem is not None and (self._joins or has_handlers) and bool(_tasks_in(scope, execution))
         has_new_cause = problem is not None and _failures.has_revised_cause(problem)
         execution.pause_if_bug(problem, is_thrown_next=not has_tasks and not has_new_cause)
         if has_tasks:
@@ -95,6 +99,9 @@ class Compensation:
         if self._scope is None or not self._scope.is_open or running() is not self._execution:
             raise WrongState("undo works only in workflow code inside its compensating block")
         execution = self._execution
+        task = None if execution.handlers is None else asyncio.current_task(execution)
+        if isinstance(task, Branch) and task.scope.is_handler_outside(self._scope):
+            raise WrongState("the saga would not wait for this handler; register the handler inside its block")
         number = execution.last_number = execution.last_number + 1
         step._check_arguments(execution, args, kwargs)
         description = step._describer.describe(args, kwargs)
@@ -136,7 +143,7 @@ async def _end_tasks_in(scope: Scope, execution: Execution, branch: Branch) -> N
 def compensating() -> Compensation:
     """Returns a block for `async with`. If it raises or is cancelled, its undo steps run in reverse order.
 
-    Before that, the tasks that the block has started are cancelled, and their running steps finish.
+    Before that, the tasks and handlers that the block has started are cancelled, and their running steps finish.
     """
     return Compensation()
 
