@@ -96,25 +96,32 @@ class Arguments:
             return dataclasses.field(default_factory=lambda: default)
         return dataclasses.field(default=default)
 
-    def call(self, function: Callable[..., Any], decoded: object) -> Any:
-        """Calls a function with the arguments that `decode` has returned."""
+    def call(self, function: Callable[..., Any], decoded: object, order: list[str] | None = None) -> Any:
+        """Calls a function with the arguments that `decode` has returned. `order` names the positional ones."""
         bound = self._signature.bind_partial()
         bound.arguments.update(vars(decoded))
         bound.apply_defaults()
-        return function(*bound.args, **bound.kwargs)
+        if order is None:
+            return function(*bound.args, **bound.kwargs)
+        positional = [bound.arguments.pop(name) for name in order]
+        return function(*positional, **bound.arguments)
 
-    def check(self, function: Callable[..., Any]) -> None:
-        """Raises `TypeError` unless `call` fits a function."""
-        bound = self._signature.bind_partial()
-        bound.arguments.update(dict.fromkeys(self.annotations))
+    def check(self, function: Callable[..., Any]) -> list[str]:
+        """Returns the `order` with which `call` fits a function, or raises `TypeError`."""
+        order = [name for name, each in self._signature.parameters.items() if each.kind is not each.KEYWORD_ONLY]
         try:
             # A built-in function may have no signature.
             with contextlib.suppress(ValueError):
                 signature = inspect.signature(function)
-                signature.bind(*bound.args, **bound.kwargs)
-                order = list(self.annotations)[: len(bound.args)]
-                for position, (name, parameter) in enumerate(signature.parameters.items()):
-                    if name in order and order.index(name) != position and parameter.kind not in _VARIADIC:
+                kinds = {name: each.kind for name, each in signature.parameters.items()}
+                order = [name for name in order if kinds.get(name) is not inspect.Parameter.KEYWORD_ONLY]
+                positional = [name for name, kind in kinds.items() if kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD]
+                for position, name in enumerate(positional):
+                    if name in order and order.index(name) != position:
                         raise TypeError(f"{name!r} is out of place in the declared order ({', '.join(order)})")
+                if inspect.Parameter.VAR_POSITIONAL not in kinds.values():
+                    del order[len(positional) :]
+                signature.bind(*order, **{name: None for name in self.annotations if name not in order})
         except TypeError as error:
             raise TypeError(f"{function!r} does not take the arguments of {self._owner}: {error}") from None
+        return order

@@ -34,8 +34,7 @@ def _caller(function: Callable[..., Any], arguments: Arguments | None = None) ->
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError(f"a handler cannot be a generator, as {function!r} is")
     if arguments is not None:
-        arguments.check(function)
-        return functools.partial(arguments.call, function)
+        return functools.partial(arguments.call, function, order=arguments.check(function))
     try:
         return function if input_parameter(function) is not None or _is_variadic(function) else lambda _: function()
     except ValueError:

@@ -308,3 +308,46 @@ async def test_a_handler_that_fails_only_in_a_replay_pauses_the_run(message, rea
         await redeploy(run, prices.clear)
         await run.signal(close, None)
         assert reason in await until_paused(run)
+
+
+@pytest.mark.parametrize("around", [lambda wait: wait, flotilla.shield])
+async def test_cleanup_that_waits_for_a_handler_ends_after_another_has_failed(simulate, around) -> None:
+    @flotilla.workflow
+    async def waiting() -> None:
+        closed = asyncio.Event()
+        number.handle(positive)
+        close.handle(closed.set)
+        try:
+            await asyncio.sleep(3600)
+        finally:
+            await around(closed.wait())
+
+    async with simulate([waiting], nodes=1) as sim:
+        run = await sim.start(waiting, signal=(number, 0))
+        with pytest.raises(flotilla.RunFailed, match="not positive"):
+            await run.result(timeout=5)
+
+
+async def test_a_handler_may_take_its_arguments_only_by_keyword(simulate) -> None:
+    @flotilla.Update.declare
+    def move(source: str, target: str = "b") -> str: ...
+
+    @flotilla.Update.declare
+    def drop(source: str) -> str: ...
+
+    handlers = [
+        lambda *, target, source: source + target,
+        lambda target, *, source: source + target,
+        lambda **named: named["source"] + named["target"],
+    ]
+
+    @flotilla.workflow
+    async def mover(index: int) -> None:
+        move.handle(handlers[index], validator=handlers[index])
+        drop.handle(lambda *, source: source)
+        await close.receive()
+
+    async with simulate([mover], nodes=1) as sim:
+        for index in range(len(handlers)):
+            run = await sim.start(mover, index)
+            assert [await run.update(each.bind("a")) for each in (move, drop)] == ["ab", "a"]
