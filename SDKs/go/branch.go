@@ -18,6 +18,8 @@ type branch struct {
 	// hasHeard says that the branch has been given the run's cancellation.
 	hasHeard    bool
 	isScheduled bool
+	// mayHaveHeard says that First has returned a future that had heard. See settleHearing.
+	mayHaveHeard bool
 	// hasContinued says that it has called ContinueAsNew, and isLeaving that it unwinds because any branch has.
 	hasContinued, isLeaving bool
 	// failures counts its failed calls since then.
@@ -48,6 +50,10 @@ type scope struct {
 	// isHandler says that its output and its error leave the function.
 	isHandler bool
 	output    []byte
+	// misuse fails a handler that ignores the error of Undo.
+	misuse error
+	// isFailing says that a saga's code has failed, so that it takes no handlers.
+	isSaga, isFailing bool
 }
 
 // call is a frame that waits for its reply.
@@ -166,6 +172,7 @@ func (b *branch) start(f wire.Frame, o *options) (*call, error) {
 	if isInterruptible {
 		b.leaveIfInterrupted()
 	}
+	b.settleHearing()
 	var err error
 	if f.Options, err = o.encode(); err != nil {
 		return nil, err

@@ -124,6 +124,12 @@ func (b *branch) leaveScope(c *call, inner *scope) {
 	if !b.hasContinued {
 		err = context.Canceled
 	}
+	if b.execution.hasListeners(inner) {
+		// ContinueAsNew has dropped the undo steps so far, but a cancelled handler may register another.
+		err = context.Canceled
+		b.execution.releaseListeners(inner, true)
+		b.finishBranches(inner)
+	}
 	b.scope = c.scope
 	b.execution.exit(inner, nil, err)
 	_, _ = b.wait(c) // Nobody is left to take an error.

@@ -100,6 +100,7 @@ func (w *Context) performStep(name string, o *options, s step) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	b.settleHearing()
 	e, hadHeard, waits := w.execution, b.hasHeard, b.waits
 	perform := func() ([]byte, error) {
 		return w.perform(wire.Frame{Kind: wire.Step, Name: name}, o, func(c *call) { e.addStep(c.number, s) })

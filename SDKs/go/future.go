@@ -31,6 +31,7 @@ type future struct {
 	order                          int
 	err                            error
 	isCancelled, hasHeard, wasSeen bool
+	mayHaveHeard                   bool
 	waiters                        map[*branch]struct{}
 }
 
@@ -87,6 +88,7 @@ func (f *future) finish(b *branch, err error) {
 	e.lastFuture++
 	f.order, f.err = e.lastFuture, err
 	f.hasHeard = b.hasHeard && !f.isCancelled
+	f.mayHaveHeard = b.mayHaveHeard && !f.isCancelled
 	delete(e.futures, f)
 	if _, isPanic := err.(*panicError); isPanic {
 		e.panicked = append(e.panicked, f)
@@ -163,6 +165,15 @@ func First(w *Context, futures ...AnyFuture) (int, error) { return waitForFirst(
 // firstPatch is missing from histories in which the calls after First have ignored the run's cancellation.
 const firstPatch = "flotilla.cancel-after-first"
 
+// settleHearing precedes each call, so that firstPatch is recorded only where it matters.
+func (b *branch) settleHearing() {
+	if b.mayHaveHeard {
+		b.mayHaveHeard = false
+		isStillOwed, _ := Patched(&b.execution.context, firstPatch) // A cancelled branch starts no step anyway.
+		b.hasHeard = !isStillOwed
+	}
+}
+
 func waitForFirst(w *Context, futures []AnyFuture, readsResult bool) (int, error) {
 	b, err := w.caller()
 	if err != nil {
@@ -189,12 +200,10 @@ func waitForFirst(w *Context, futures []AnyFuture, readsResult bool) (int, error
 			}
 		}
 		if first >= 0 {
-			if states[first].hasHeard && !b.hasHeard {
-				isStillOwed := false
-				if !readsResult {
-					isStillOwed, _ = Patched(w, firstPatch) // A cancelled branch starts no step anyway.
-				}
-				b.hasHeard = !isStillOwed
+			if f := states[first]; f.hasHeard && readsResult {
+				b.hasHeard, b.mayHaveHeard = true, false
+			} else if !b.hasHeard && (f.hasHeard || f.mayHaveHeard) {
+				b.mayHaveHeard = true
 			}
 			return first, nil
 		}

@@ -65,7 +65,7 @@ func WaitForHandlers(w *Context, opts ...Option) error {
 }
 
 // StopHandling makes WaitForHandlers start no further handler, so that a busy run gets to its end. After ContinueAsNew,
-// the next execution receives the remaining messages.
+// the next execution receives the remaining messages. After a return, those are lost.
 func StopHandling() Option { return member("StopHandling", "stop", true) }
 
 // listener keeps one HANDLE call open for a signal or an update. It has no goroutine, and the baton guards it.
@@ -77,12 +77,15 @@ type listener struct {
 	execution *execution
 	decodes   func([]byte) error
 	request   wire.Frame
+	// owner is the saga that it belongs to, or scope 0.
+	owner *scope
 	// waiting is the call that has no message yet, or nil.
 	waiting *call
 }
 
 func addListener[T any](w *Context, l *listener) error {
-	if _, err := w.caller(); err != nil {
+	b, err := w.caller()
+	if err != nil {
 		return err
 	}
 	if err := checkName(l.name); err != nil {
@@ -98,9 +101,69 @@ func addListener[T any](w *Context, l *listener) error {
 	settings := object{"update": l.kind == "update", "type": typeName[T](), "validates": l.validator != nil}
 	encoded, _ := encode(settings, "an option") // Strings and booleans always encode.
 	l.execution, l.decodes, l.request = e, decodes[T], wire.Frame{Kind: wire.Handle, Name: l.name, Options: encoded}
-	e.listeners = append(e.listeners, l)
-	l.listen()
+	l.register(b.scope)
 	return nil
+}
+
+// register gives the listener to the nearest open saga, so that no other scope around it can end it.
+func (l *listener) register(s *scope) {
+	for s.parent != nil && (!s.isSaga || s.isClosed) {
+		s = s.parent
+	}
+	if l.owner = s; !s.isFailing {
+		l.execution.listeners = append(l.execution.listeners, l)
+		l.listen()
+	}
+}
+
+func (e *execution) hasListeners(saga *scope) bool {
+	for _, l := range e.listeners {
+		if l.owner == saga {
+			return true
+		}
+	}
+	return false
+}
+
+// releaseListeners removes the listeners of a failing saga, or passes those of a successful one on. Their calls are
+// made again, because the library would leave them in the timeout or the shield around the saga.
+func (e *execution) releaseListeners(saga *scope, isFailing bool) {
+	if saga.isFailing = isFailing; !e.hasListeners(saga) {
+		return
+	}
+	all := e.listeners
+	e.listeners = nil
+	for _, l := range all {
+		if l.owner != saga {
+			e.listeners = append(e.listeners, l)
+			continue
+		}
+		if c := l.waiting; c != nil {
+			e.write(wire.Frame{Kind: wire.Cancel, Call: c.number})
+			l.waiting, c.listener = nil, nil
+		}
+		if !isFailing {
+			l.register(saga.parent)
+		}
+	}
+}
+
+// handlerOutside returns the handler that s is part of, unless that belongs to the saga or has opened it.
+func (s *scope) handlerOutside(saga *scope) *scope {
+	for s != nil && !s.isHandler {
+		s = s.parent
+	}
+	if s == nil || s.contains(saga) || saga.contains(s) {
+		return nil
+	}
+	return s
+}
+
+func (s *scope) contains(inner *scope) bool {
+	for inner != nil && inner != s {
+		inner = inner.parent
+	}
+	return inner == s
 }
 
 func (e *execution) listener(kind, name string) *listener {
@@ -112,20 +175,19 @@ func (e *execution) listener(kind, name string) *listener {
 	return nil
 }
 
-// listen makes its call in scope 0, so that no timeout or saga around the registration encloses a handler.
 func (l *listener) listen() {
 	e := l.execution
 	if e.hasReturned {
 		return
 	}
 	e.lastCall++
-	c := &call{number: e.lastCall, kind: wire.Handle, name: l.name, scope: e.scopes[0], listener: l}
+	c := &call{number: e.lastCall, kind: wire.Handle, name: l.name, scope: l.owner, listener: l}
 	c.check = func(payload []byte) { e.checkMessage(c, l.decodes, payload) }
-	e.calls[c.number], l.waiting, l.request.Call = c, c, c.number
+	e.calls[c.number], l.waiting, l.request.Call, l.request.Scope = c, c, c.number, l.owner.number
 	e.write(l.request)
 }
 
-// enter starts the handler of a message. It is a future, so that the function's end cancels it and waits for it.
+// enter starts the handler of a message. It is a future, so that its saga or the function cancels it and waits for it.
 func (l *listener) enter(s *scope, message wire.Frame) {
 	e := l.execution
 	f := &future{execution: e, call: l.waiting, scope: s}
@@ -136,6 +198,9 @@ func (l *listener) enter(s *scope, message wire.Frame) {
 	e.spawn(s, false, func(b *branch) {
 		b.runScope(func() (err error) {
 			s.output, err = (&Context{execution: e, origin: &message}).runIntercepted(CallHandler, l.name, l.code)
+			if err == nil {
+				err = s.misuse
+			}
 			return err
 		}, func(error) { f.finish(b, nil) }) // The library passes the error on.
 	})
@@ -171,7 +236,10 @@ func (e *execution) checkUpdate(f wire.Frame) {
 // validate runs a validator in a chore, and answers with its error or null.
 func (e *execution) validate(f wire.Frame, answer func(verdict []byte)) {
 	protectThen(e.log, func() error {
-		return e.listener("update", f.Name).validator(&Context{execution: e, origin: &f}, f.Payload)
+		if l := e.listener("update", f.Name); l != nil && l.validator != nil {
+			return l.validator(&Context{execution: e, origin: &f}, f.Payload)
+		}
+		return nil // Its saga has failed since the query was sent.
 	}, func(err error) {
 		if err == nil {
 			answer([]byte("null"))

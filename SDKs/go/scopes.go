@@ -31,13 +31,17 @@ func scoped[T any](w *Context, f wire.Frame, o *options, code func(*scope) (T, e
 			}
 		}()
 		thrown = protect(b.execution.log, func() (err error) { value, err = code(inner); return err })
-		if inner.joins && thrown != nil {
+		e := b.execution
+		if thrown == nil {
+			e.releaseListeners(inner, false)
+		} else if inner.joins || e.hasListeners(inner) {
 			// A running step may still register its undo step.
-			b.execution.pauseIfBug(thrown)
+			e.pauseIfBug(thrown)
+			e.releaseListeners(inner, true)
 			b.finishBranches(inner)
 		}
 		b.scope = c.scope
-		b.execution.exit(inner, nil, thrown)
+		e.exit(inner, nil, thrown)
 	}
 	if _, err = b.wait(c); c.reply.Kind == wire.Rethrow {
 		err = thrown
@@ -86,10 +90,12 @@ type Saga struct {
 // order, shielded from cancellation. Before that, the branches that it has started are cancelled and waited for. It
 // returns the error of code, or ErrCompensationFailed if an undo step failed. If one of those branches has panicked by
 // the end of code, and nobody has called its Get, the saga fails with that panic.
+//
+// A handler that code registers counts as such a branch, and is removed if the saga fails. Otherwise it stays registered.
 func Compensating[T any](w *Context, code func(w *Context, saga *Saga) (T, error)) (T, error) {
 	saga := &Saga{w: w}
 	value, err := scoped(w, wire.Frame{Kind: wire.Compensating}, &options{}, func(s *scope) (T, error) {
-		saga.scope = s
+		saga.scope, s.isSaga = s, true
 		value, err := code(w, saga)
 		if err == nil {
 			err = saga.err
@@ -139,7 +145,7 @@ func (s *Saga) takeUnseenPanic() error {
 // have its effect. By default, an undo step is retried until it succeeds.
 //
 // It fails only if it is misused. An option that does not apply also fails the saga, so most callers can ignore the
-// error. A retry policy that is out of range pauses the run.
+// error. A retry policy that is out of range pauses the run. A handler from outside the saga is refused, and fails.
 //
 // Options: Attempts, Retry, Key.
 func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...Option) error {
@@ -149,6 +155,10 @@ func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...O
 	}
 	if s.scope.isClosed {
 		return newError(ErrWrongState, "Undo was called after its saga had ended")
+	}
+	if handler := b.scope.handlerOutside(s.scope); handler != nil {
+		handler.misuse = newError(ErrWrongState, "the saga would not wait for this handler; register the handler inside it")
+		return handler.misuse
 	}
 	f := wire.Frame{Kind: wire.Undo, Name: name, Scope: s.scope.number}
 	o, err := collect("Undo", "Attempts, Retry, Key", opts)

@@ -17,8 +17,6 @@ _MARKERS = tuple(
     f"$inner/{kind}"
     for kind in ("in-doubt ", "awaited ", "joining sagas", "inexact ", "idle ", "batch ", "thrown ", "validated ")
 )
-#: Go's `First` has no counterpart in Swift, and tells its released behavior from its current one by this patch.
-_MARKERS += ("$patched/flotilla.cancel-after-first",)
 
 
 def _portable(value: Any) -> Any:
