@@ -18,6 +18,7 @@ public final class Compensation {
         try {
             return fiber.callScope(new Frame(Wire.COMPENSATING), () -> {
                 compensation.scope = fiber.scope.number;
+                fiber.scope.isSaga = true;
                 return part.run(compensation);
             });
         } finally {
@@ -37,13 +38,17 @@ public final class Compensation {
 
     /** Registers an undo step with a key, a retry policy, or both. */
     public void undo(String name, StepOptions options, StepAction code) {
-        int caller = execution.fiber().scope.number;
+        Scope caller = execution.fiber().scope;
         Check.that(!options.isAtMostOnce, "an undo step cannot run at most once");
         if (!execution.scopes.containsKey(scope)) {
             throw new FlotillaException(ErrorCode.WRONG_STATE, "undo was called after its compensating part had ended");
         }
+        if (caller.isHandlerOutside(execution.scopes.get(scope))) {
+            throw new FlotillaException(
+                    ErrorCode.WRONG_STATE, "the saga would not wait for this handler; register the handler inside it");
+        }
         var step = new Step(name, Step.function(code), options.retry, false, TypeRef.VOID);
-        Frame frame = options.undoFrame(name, caller, execution.host.values).call(execution.reserve(1)).scope(scope);
+        Frame frame = options.undoFrame(name, caller.number, execution.host.values).call(execution.reserve(1)).scope(scope);
         execution.send(frame);
         execution.steps.put(frame.call, step);
         undos.add(frame.call);

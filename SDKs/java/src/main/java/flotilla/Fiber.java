@@ -327,7 +327,8 @@ final class Fiber implements Runnable {
         Outcome<T> outcome = Outcome.of(part);
         if (execution.isOver) throw new ExecutionOver();
         boolean isFinal = number == 0 || inner.isHandler;
-        boolean endsHandlers = number == 0 && execution.handlers != null;
+        inner.isFailing = outcome.error() != null;
+        boolean endsHandlers = (number == 0 || inner.isSaga && inner.isFailing) && execution.handlers != null;
         if (outcome.error() != null) reportSuppressed(outcome.error(), isFinal);
         if ((endsHandlers || !inner.branches.isEmpty()) && isBug(outcome.error())) {
             // A strict run must pause before its other branches are cancelled and start their undo steps.
@@ -335,10 +336,11 @@ final class Fiber implements Runnable {
                     .text(execution.host.errors.suspicion(outcome.error())));
         }
         for (Branch<?> branch : inner.branches) branch.requestCancellation();
-        if (endsHandlers) execution.handlers.close();
+        if (endsHandlers) execution.handlers.end(inner);
         while (!inner.branches.isEmpty()) inner.branches.iterator().next().awaitEnd(this);
-        // A cancelled branch may have registered the first handler.
-        if (number == 0 && execution.handlers != null) execution.handlers.close();
+        // A cancelled branch may have registered a handler.
+        if ((number == 0 || inner.isSaga) && execution.handlers != null) execution.handlers.end(inner);
+        inner.isSaga = false;
         scope = outer;
         execution.scopes.remove(number);
         Frame end = outcome.error() == null ? new Frame(Wire.EXIT) : thrown(outcome.error(), isFinal);

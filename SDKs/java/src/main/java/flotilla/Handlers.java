@@ -1,8 +1,9 @@
 package flotilla;
 
 import java.util.ArrayDeque;
-import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 
@@ -18,13 +19,14 @@ final class Handlers {
 
     private final Execution execution;
     private final Scope root;
-    private final Map<String, Handler<?>> signals = new HashMap<>();
-    private final Map<String, Handler<?>> updates = new HashMap<>();
+    private final Map<String, Handler<?>> signals = new LinkedHashMap<>();
+    private final Map<String, Handler<?>> updates = new LinkedHashMap<>();
     /** The calls that wait or run a handler. Cancelling one whose handler has ended could lose its answer. */
     private final Set<Integer> cancellable = new LinkedHashSet<>();
     /** The branches whose handlers have yet to start, in the order of their messages. */
     private final ArrayDeque<Fiber> starting = new ArrayDeque<>();
-    private int openCalls;
+    /** The saga that each open call belongs to, or the root. */
+    private final Map<Integer, Scope> openCalls = new LinkedHashMap<>();
     private boolean isClosed;
 
     Handlers(Execution execution) {
@@ -38,12 +40,14 @@ final class Handlers {
         if ((isUpdate ? updates : signals).putIfAbsent(name, handler) != null) {
             throw new FlotillaException(ErrorCode.DUPLICATE_STEP, handler + " has a handler already");
         }
-        handler.listen();
+        handler.moveTo(execution.fiber().scope.saga());
     }
 
     /** Returns the verdict for a CHECK or a QUERY with the flag VALIDATE. */
     byte[] validate(Frame request) {
-        return updates.get(request.name).verdict(request).bytes();
+        Handler<?> handler = updates.get(request.name);
+        // Its saga may have failed since the query was sent.
+        return (handler == null || handler.validator == null ? Json.NULL : handler.verdict(request)).bytes();
     }
 
     /** Returns whether this is the function's own branch, and the failure of a handler has cancelled its scope. */
@@ -51,11 +55,29 @@ final class Handlers {
         return fiber == root.fiber && root.isAbandoned && fiber.scope.isAbandoned;
     }
 
-    /** Cancels all handlers at the end of the function, and waits for their cleanup. */
-    void close() {
-        isClosed = true;
-        for (int call : cancellable) execution.send(new Frame(Wire.CANCEL).call(call));
-        while (openCalls > 0) root.fiber.suspend();
+    /** Cancels the handlers of the function or of a failing saga, and waits for them. A successful saga passes its own on. */
+    void end(Scope scope) {
+        isClosed |= scope == root;
+        Scope heir = scope == root || scope.isFailing ? scope : scope.outer.saga();
+        openCalls.replaceAll((call, owner) -> owner == scope ? heir : owner);
+        for (var named : List.of(signals, updates)) {
+            for (Handler<?> handler : List.copyOf(named.values())) {
+                if (handler.owner == scope) handler.moveTo(heir);
+            }
+        }
+        if (!isEnding(heir)) return;
+        openCalls.forEach((call, owner) -> {
+            if (owner == heir) cancel(call);
+        });
+        while (openCalls.containsValue(scope)) scope.fiber.suspend();
+    }
+
+    private boolean isEnding(Scope owner) {
+        return owner == root ? isClosed : owner.isFailing;
+    }
+
+    private void cancel(int call) {
+        if (cancellable.remove(call)) execution.send(new Frame(Wire.CANCEL).call(call));
     }
 
     /** Unwraps a cancellation that a handler has wrapped, because it must not fail the run. */
@@ -70,6 +92,7 @@ final class Handlers {
         private final TypeRef<T> type;
         private final MessageAction<? super T> validator;
         private final Part<T, byte[]> code;
+        private Scope owner;
         /** The call that waits for the next message, or 0. */
         private int waiting;
         /** Whether a waiting call has received the run's cancellation. */
@@ -83,14 +106,22 @@ final class Handlers {
             this.code = code;
         }
 
+        /** The wait is made again, because the library would leave it in the timeout or the shield around a saga. */
+        void moveTo(Scope heir) {
+            cancel(waiting);
+            owner = heir;
+            if (isEnding(owner)) (isUpdate ? updates : signals).remove(name);
+            listen();
+        }
+
         void listen() {
             waiting = 0;
-            if (isClosed || root.isAbandoned) return;
-            Frame call = new Frame(Wire.HANDLE, name).flags(hasHeard ? Wire.FLAG_HEARD : 0)
+            if (isClosed || owner.isFailing || owner.isAbandoned) return;
+            Frame call = new Frame(Wire.HANDLE, name).scope(owner.number).flags(hasHeard ? Wire.FLAG_HEARD : 0)
                     .options("update", isUpdate, "type", type.toString(), "validates", validator != null);
             waiting = execution.call(call, this::receive);
             cancellable.add(waiting);
-            openCalls++;
+            openCalls.put(waiting, owner);
         }
 
         private void receive(Frame event) {
@@ -99,7 +130,7 @@ final class Handlers {
                 case Wire.ENTER -> {
                     listen();
                     execution.scopes.get(event.call).isHandler = true;
-                    new Fiber(execution, root, false, fiber -> {
+                    new Fiber(execution, owner, false, fiber -> {
                         fiber.headers = Headers.of(event);
                         fiber.runScope(event.call, () -> run(fiber, event.payload));
                         cancellable.remove(event.call);
@@ -111,7 +142,8 @@ final class Handlers {
 
         private void end(Frame reply) {
             cancellable.remove(reply.call);
-            if (--openCalls == 0 && isClosed) root.fiber.wake();
+            Scope scope = openCalls.remove(reply.call);
+            if (isEnding(scope) && !openCalls.containsValue(scope)) scope.fiber.wake();
             if (reply.call != waiting) return;
             if (ErrorCode.CANCELLED.wireName().equals(Json.wrap(reply.payload).get("code").asText())) {
                 hasHeard = true;

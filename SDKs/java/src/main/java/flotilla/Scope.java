@@ -15,11 +15,34 @@ final class Scope {
     int awaitedCall;
     boolean isAbandoned;
     boolean isHandler;
+    /** Whether it is a saga that is still open. */
+    boolean isSaga;
+    /** Whether its code has thrown. */
+    boolean isFailing;
     /** Whether it encloses a call of continueAsNew, so that its further calls are cleanup. */
     boolean isContinuing;
 
     Scope(int number) {
         this.number = number;
+    }
+
+    /** Returns the nearest open saga, or else the root. */
+    Scope saga() {
+        Scope scope = this;
+        while (scope.outer != null && !scope.isSaga) scope = scope.outer;
+        return scope;
+    }
+
+    /** Returns whether this is part of a handler that neither belongs to a saga nor has opened it. */
+    boolean isHandlerOutside(Scope saga) {
+        Scope scope = this;
+        while (scope != null && !scope.isHandler) scope = scope.outer;
+        return scope != null && !scope.contains(saga) && !saga.contains(scope);
+    }
+
+    private boolean contains(Scope inner) {
+        while (inner != null && inner != this) inner = inner.outer;
+        return inner == this;
     }
 
     void abandon() {

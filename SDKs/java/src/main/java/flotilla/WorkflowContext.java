@@ -286,6 +286,9 @@ public final class WorkflowContext extends RunContext {
      * function ends are cancelled, so call {@link #awaitHandlers} first. An exception cancels the function, and fails
      * the run.
      *
+     * <p>Inside {@link #compensating}, the handler belongs to the saga. If that fails, it removes the handler, cancels the
+     * running ones and waits for them before its undo steps start.
+     *
      * @throws FlotillaException with {@code DUPLICATE_STEP} if the signal has a handler already
      */
     public <T> void handle(Signal<T> signal, MessageAction<? super T> handler) {
@@ -332,7 +335,7 @@ public final class WorkflowContext extends RunContext {
 
     /**
      * Starts no further handler in this execution, and waits for those that are running. After {@link #continueAsNew},
-     * the next execution gets the remaining messages.
+     * the next execution gets the remaining messages. After a return, those are lost.
      */
     public void stopAndAwaitHandlers() {
         call(new Frame(Wire.AWAIT_HANDLERS).options("stop", true));
