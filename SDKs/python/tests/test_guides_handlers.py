@@ -31,9 +31,10 @@ async def account(balance: int) -> int:
         return balance
 
     await flotilla.condition(lambda: closed.is_set() or flotilla.should_continue_as_new())
-    await flotilla.wait_for_handlers(stop=True)
     if not closed.is_set():
+        await flotilla.wait_for_handlers(stop=True)
         await flotilla.continue_as_new(balance)
+    await flotilla.wait_for_handlers()
     return balance
     # end snippet
 

@@ -43,8 +43,12 @@ func TestHandlersKeepABalance(t *testing.T) {
 		if err := flotilla.Condition(w, "closed", func() bool { return isClosed || w.ShouldContinueAsNew() }); err != nil {
 			return 0, err
 		}
-		if err := flotilla.WaitForHandlers(w, flotilla.StopHandling()); err != nil || isClosed {
+		if isClosed {
+			err := flotilla.WaitForHandlers(w)
 			return balance, err
+		}
+		if err := flotilla.WaitForHandlers(w, flotilla.StopHandling()); err != nil {
+			return 0, err
 		}
 		return 0, flotilla.ContinueAsNew(w, balance)
 		// end snippet
