@@ -36,8 +36,8 @@ setup: ## install the Debian packages that are missing
 
 demo: setup ## orders on three nodes, two of them killed; ORDERS=path for other orders
 	@echo "Building; the first time this takes some minutes."
-	@swift build --product flotilla
-	@swift build --product flotilla-bench
+	@scripts/build-debug --product flotilla
+	@scripts/build-debug --product flotilla-bench
 	@.build/debug/flotilla-bench demo --orders "$(ORDERS)"
 
 test: setup ## the unit tests, unoptimized and with few seeds; ONLY=Jobs,Proxy for all tests of those targets
