@@ -38,6 +38,8 @@ class Suite:
         self.checks_service = checks_service
         self.modes = chosen_modes
         self.jobs = jobs
+        #: They are printed last, because CI shows only the end of a log.
+        self.failures: list[str] = []
         self.program = cache(programs.build)
         self._reference_reports = cache(self._run_reference)
 
@@ -131,7 +133,8 @@ class Suite:
             else:
                 summary = self.language(target) if target in programs.LANGUAGES else self.fleet(target)
         except Failure as failure:
-            print(f"{target:<13} FAILED " + str(failure).replace("\n", "\n    "), flush=True)
+            print(f"{target:<13} FAILED", flush=True)
+            self.failures.append(f"\n{target}: " + str(failure).replace("\n", "\n    "))
             return False
         print(f"{target:<13} ok {time.monotonic() - began:3.0f} s  {summary}", flush=True)
         return True
@@ -170,6 +173,8 @@ def main() -> int:
         return 130
     finally:
         programs.close_all()
+        for failure in suite.failures:
+            print(failure)
     if not any(suite.folder.iterdir()):
         suite.folder.rmdir()
     return 0 if all(results) else 1

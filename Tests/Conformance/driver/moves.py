@@ -133,7 +133,7 @@ class Recorded(Move):
     occurrence: int = 0
 
     def play(self, run: Run) -> None:
-        wanted = {"kind": self.kind, "name": self.name, "occurrence": self.occurrence}
+        wanted = {"kind": self.kind, "name": run.fill(self.name), "occurrence": self.occurrence}
         wait_for(f"the event {wanted}", lambda: any(contains(event, wanted) for event in run.get("/history")["events"]))
 
 

@@ -380,7 +380,13 @@ HANDLERS = [
     Scenario(
         "cancel_children",
         "cancel_children",
-        [Step("started"), Step("clean", "-first"), Step("clean", "-second"), Step("end")],
+        [
+            Together(Step("started"), Recorded("step", "$cancel/{id}-first")),
+            # A child that has ended before its parent waits again gets no marker.
+            Together(Step("clean", "-first"), Recorded("step", "$inner/shielded step/$child/tidy", 1)),
+            Step("clean", "-second"),
+            Step("end"),
+        ],
         returns(["cancelled", "timedOut"]),
     ),
     Scenario("retry_after", "throttled", steps("call-1", "call-2"), returns(2)),
