@@ -86,7 +86,14 @@ async def is_cancelled(name: str = "") -> bool:
 
 async def patched(change: str) -> bool:
     """Returns false in runs that passed this point before the change was deployed, and true in all others."""
-    return await required("patched").call(frames.PATCHED, change).reply() == b"true"
+    execution = required("patched")
+    if not (branch := execution.branch()).owed:
+        return await execution.call(frames.PATCHED, change).reply() == b"true"
+    # A delayed cancellation must reach the same call as in code without the patch.
+    depth = branch.owed_depth
+    answer = await execution.is_patched(change)
+    branch.owed_depth = depth
+    return answer
 
 
 async def pause_if_ambiguous(value: object, hint: object, what: str) -> None:

@@ -869,3 +869,45 @@ async def test_a_cancellation_does_not_run_the_finally_block_of_a_bug(is_cancell
         with pytest.raises(flotilla.RunCancelled):
             await run.result(timeout=30)
     assert effects == []
+
+
+@pytest.mark.parametrize("is_in_cleanup", [False, True])
+async def test_an_added_patch_does_not_take_the_cancellation_that_a_step_has_outlasted(is_in_cleanup: bool) -> None:
+    (effects, effect), patches, has_begun = recorder(), [], asyncio.Event()
+    payments = flotilla.Update("payments", None, int)
+
+    @flotilla.step
+    async def charge() -> None:
+        has_begun.set()
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+
+    async def pay(paid: list[bool]) -> None:
+        try:
+            await charge()
+            if patches and not is_in_cleanup:
+                await flotilla.patched("audit")
+            paid.append(True)
+        finally:
+            if patches and is_in_cleanup:
+                await flotilla.patched("audit")
+            await effect("unlock")
+        await effect("too late")
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        paying = asyncio.create_task(pay(paid := []))
+        await proceed.receive()
+        paying.cancel()
+        await asyncio.wait([paying])
+        payments.handle(lambda _: len(paid))
+        await finish.receive()
+
+    async with node_with(ordering, strict_replay=True) as node:
+        run = await node.start(ordering)
+        await has_begun.wait()
+        await run.signal(proceed, None)
+        assert await run.update(payments, None) == 1
+        await redeploy(run, lambda: patches.append(True))
+        assert await asyncio.wait_for(run.update(payments, None), 30) == 1
+    assert effects == ["unlock"]
