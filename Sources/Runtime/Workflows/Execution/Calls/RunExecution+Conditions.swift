@@ -5,11 +5,12 @@ import FlotillaValues
 
 extension RunExecution {
     /// Waits until `predicate` returns a value, and records that value.
+    /// - Parameter isBuiltIn: no deploy can edit the predicate, so it counts even against a record.
     /// - Parameter holds: evaluates the predicate again when the function is about to continue. If another branch has
     ///   made it false by then, the wait resumes.
     /// - Returns: nil if the time is over.
     package func condition<Value: Codable & Sendable>(
-        _ name: String, within limit: Duration?, holds: (() async throws -> Bool)? = nil,
+        _ name: String, within limit: Duration?, isBuiltIn: Bool = false, holds: (() async throws -> Bool)? = nil,
         _ predicate: @escaping @Sendable () -> Value?
     ) async throws -> Value? {
         try checkName(name)
@@ -31,8 +32,9 @@ extension RunExecution {
             // A value that is recorded twice is to be checked again. Earlier versions recorded it once, and did not.
             let copies = holds != nil && followsRelease4 ? 2 : 1
             // A stale record is that of an earlier condition, which the code has dropped.
-            let isStale = isStale(RecordKey(.step, ConditionKey(name, condition.occurrence).step))
-            let (hasHeld, observer) = (Lock(isStale), Promise<Void>())
+            let step = ConditionKey(name, condition.occurrence).step
+            let isStale = isStale(RecordKey(.step, step)) || mayFollowRetriedFailure(step)
+            let (hasHeld, observer) = (Lock(isStale || isBuiltIn), Promise<Void>())
             let observe: @Sendable () -> Void = { if predicate() != nil { hasHeld.withLock { $0 = true } } }
             if holds != nil {
                 watchers.add(observer, observe)
@@ -43,6 +45,16 @@ extension RunExecution {
             if values.count > 1, holds != nil, !hasHeld.withLock({ $0 }) { try noteUnmet(condition) }
             guard values.count > 1, hasHeld.withLock({ $0 }), try await holds?() == false else { return values.first }
             left = deadline.map { .nanoseconds(max(0, $0 &- environment.loop.wallNow.nanoseconds)) }
+        }
+    }
+
+    /// Whether a condition may have held only because of the cleanup after a failure, such as a released lock.
+    private func mayFollowRetriedFailure(_ step: StepKey) -> Bool {
+        guard let time = recorded.steps[step]?.recordedAt else { return false }
+        // No record has the time of a handler's own error.
+        let isInHandler = BranchScope.current.isInHandler
+        return state.withLock {
+            $0.matcher.retries.contains { time < $0.retriedAt && (isInHandler || $0.failedAt < time) }
         }
     }
 

@@ -100,7 +100,7 @@ extension RunExecution {
             if recorded.messages?.messages[message.key]?.reply == nil {
                 try checkEnd(ofHandler: message.prefix, after: error)
             }
-            state.withLock { $0.failures.noteRejection(error) }
+            state.withLock { $0.failures.noteRejection(error, byHandler: message.prefix) }
             answer = .failure(WorkflowFailure(withCauseOf: error).mappingCause(environment.codec.encode))
         }
         if message.box.kind == .update { try await reply(to: message.key, answer) }
@@ -165,7 +165,9 @@ extension RunExecution {
             for wait in waits { fail(wait, HandlersStopped()) }
         }
         let haveFinished: @Sendable () -> Bool = { [self] in state.withLock { $0.handlers.running == 0 } }
-        _ = try await condition("handlers", within: nil, holds: haveFinished) { haveFinished() ? true : nil }
+        _ = try await condition("handlers", within: nil, isBuiltIn: true, holds: haveFinished) {
+            haveFinished() ? true : nil
+        }
     }
 
     func checkOutsideHandler(_ action: String) throws {

@@ -9,8 +9,13 @@ struct MessageBatches {
     struct End: Codable {
         var mailbox: String
         var occurrence: UInt64
+        /// The number of messages that the function had got from each mailbox of which earlier code had received more.
+        var incomplete: [String: UInt64]?
 
-        init(_ wait: StepKey) { (mailbox, occurrence) = (wait.name.text, wait.occurrence) }
+        init(_ wait: StepKey, incomplete: [String: UInt64]) {
+            (mailbox, occurrence) = (wait.name.text, wait.occurrence)
+            self.incomplete = incomplete.isEmpty ? nil : incomplete
+        }
     }
 
     /// The last wait before the latest call of each step name.
@@ -40,7 +45,33 @@ extension RunExecution {
         }
         // Only a later call repeats messages. A loop over a set may give each step its own name, in any order.
         if overlaps { try report(ReplayMarker(.overlapping, step), accepting: "gives that call those messages too") }
-        return isBatch ? MessageBatches.End(wait) : nil
+        let incomplete = recorded.outcome(of: step) == nil && !hasRecordAhead ? incompleteMailboxes : [:]
+        return isBatch || !incomplete.isEmpty ? MessageBatches.End(wait, incomplete: incomplete) : nil
+    }
+
+    /// The mailboxes of which the function has got some messages, but fewer than earlier code, with that number.
+    private var incompleteMailboxes: [String: UInt64] {
+        guard let messages = recorded.messages, state.withLock({ $0.unclaimed.hasUnclaimed(after: .min) }) else {
+            return [:]
+        }
+        var counts: [String: UInt64] = [:]
+        messages.boxes.visit { name, box in
+            let delivered = state.withLock { $0.scheduler.inbox.deliveredCount(in: name) }
+            if delivered > 0, delivered < box.takenCount { counts[name.text] = delivered }
+        }
+        return counts
+    }
+
+    /// Pauses a strict run before a new step that lacks messages. No rollback could repeat it with them.
+    func checkPassedMessages(before call: RecordKey) throws {
+        guard isStrict, call.isEffect, !call.key.hasKey else { return }
+        for (name, count) in incompleteMailboxes.sorted(by: <) {
+            guard let time = recorded.messages?.messages[StepKey(name, count)]?.takenAt, time > recorded.replayBaseline
+            else { continue }
+            throw pause(
+                "in strict mode, this code starts step \(call.key) without the message \(StepKey(name, count)), which "
+                    + "the run has received", accepting: "starts the call")
+        }
     }
 
     /// The marker follows the result, because other code may run a step in doubt again with another batch.
@@ -63,6 +94,9 @@ extension RunExecution {
         let end: MessageBatches.End? = try recorded.steps[ReplayMarker(.batch, step).key].map {
             try decode($0.value, "the end of a batch")
         }
+        let hasMore = end?.incomplete?.contains { name, count in
+            state.withLock { $0.scheduler.inbox.deliveredCount(in: ByteText(name)) > count }
+        }
         let last = end.flatMap { $0.mailbox == wait.name.text ? $0.occurrence : nil } ?? wait.occurrence
         if wait.occurrence < last {
             state.withLock { _ = $0.batches.shortened.insert(step.key.name) }
@@ -70,10 +104,12 @@ extension RunExecution {
         }
         let isAdded = position.isAdded(step)
         // A loop over a set takes the records of its first steps in any order.
-        guard time < position.ofRepeatedWaits && position.ofFirstSteps < time || isAdded && last < wait.occurrence
+        guard
+            time < position.ofRepeatedWaits && position.ofFirstSteps < time || isAdded && last < wait.occurrence
+                || hasMore == true
         else { return }
         try report(
-            ReplayMarker(.overtaken, step), pauses: isAdded,
+            ReplayMarker(.overtaken, step), pauses: isAdded || hasMore == true,
             accepting: "gives the call that record, so that it does not run")
     }
 

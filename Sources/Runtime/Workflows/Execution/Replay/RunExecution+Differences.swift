@@ -49,6 +49,7 @@ extension RunExecution {
                 try checkAnnouncedContinuation("starts step \(call.key)")
                 if !mutated(.ignoresPatchMarkers) { try checkSkippedPatch("starts step \(call.key)") }
             }
+            try checkPassedMessages(before: call)
             try checkRetried(call, madeAt: position)
             markBypassedCalls()
             if call.isEffectOrSignal { markMissingPatches(until: position) }

@@ -235,7 +235,7 @@ extension RunExecution {
                 delivered > 0 && wasListening || state.withLock { sentAt > $0.scheduler.position.ofWaits }
             let marker = ReplayMarker(.stale, RecordKey(.step, StepKey("dropped \(name)", box.takenCount)))
             guard recorded.steps[marker.key]?.recordedAt ?? .max > recorded.replayBaseline else { continue }
-            guard wasCollecting || delivered > 0 && (isContinuing || isStrict) || wasListening && isStrict else {
+            guard wasCollecting || (delivered > 0 || wasListening) && (isContinuing || isStrict) else {
                 if delivered > 0 || wasListening {
                     warn(ReplayMarker(.unread, RecordKey(.step, StepKey(mailbox.name, 0))))
                 }

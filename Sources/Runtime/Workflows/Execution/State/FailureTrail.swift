@@ -34,9 +34,15 @@ struct FailureTrail {
 
     mutating func noteCall() { isLastUnanswered = false }
 
-    /// The sender of an update has got the error as its answer, so no retry redoes its causes.
-    mutating func noteRejection(_ error: any Error) {
-        if let index = index(of: error) { entries[index].redo = RetryPlan() }
+    /// The sender of an update has got the error as its answer, so no retry redoes the calls of its handler.
+    mutating func noteRejection(_ error: any Error, byHandler prefix: String) {
+        func isOwn(_ call: StepKey) -> Bool { call.name.text.utf8.contains(prefix.utf8) }
+        if let index = index(of: error) {
+            entries[index].redo.steps.removeAll(where: isOwn)
+            entries[index].redo.interruptedSteps.removeAll(where: isOwn)
+            entries[index].redo.timers.removeAll(where: isOwn)
+            entries[index].redo.children.removeAll { isOwn($0.key) }
+        }
         isLastUnanswered = false
     }
 

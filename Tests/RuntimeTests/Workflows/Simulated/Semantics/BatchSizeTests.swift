@@ -161,4 +161,33 @@ import Testing
         }
         #expect(world.effects == ["open", "flush", "open", "flush"])
     }
+
+    @Test(
+        "a step that follows another wait loses no message to a smaller batch and its rollback",
+        arguments: [false, true])
+    func behindApproval(isStrict: Bool) async throws {
+        let (world, item) = (Semantics.World(), WorkflowSignal<Int>("item"))
+        @Sendable func version(size: Int) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                var items: [Int] = []
+                for _ in 0..<size { items.append(try await context.receive(item)) }
+                _ = try await context.receive(Semantics.proceed)
+                try await context.step("flush") { [items] _ in world.add("\(items)") }
+                try await context.sleep(for: .days(1))
+            }
+            return [isStrict ? workflow.strict() : workflow]
+        }
+        try await play(version(size: 2)) { simulation in
+            for value in 1...2 { try await simulation.signal("run", item, value) }
+            await simulation.advance(by: .seconds(5))
+            try await deploy(version(size: 1), simulation)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            await simulation.advance(by: .seconds(5))
+            try await deploy(version(size: 1), simulation)
+            #expect(try await simulation.status() == (isStrict ? .paused : .running))
+            try await deploy(version(size: 2), simulation)
+            #expect(try await pauseReason(simulation).contains(isStrict ? "running" : "has not handled that"))
+        }
+        #expect(world.effects == [isStrict ? "[1, 2]" : "[1]"])
+    }
 }

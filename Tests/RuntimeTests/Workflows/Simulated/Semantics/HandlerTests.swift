@@ -270,4 +270,87 @@ import Testing
         }
         #expect(world.effects == ["pay failed"])
     }
+
+    @Test("a lock that a failed handler has released is held again after a retry", arguments: [false, true])
+    func retriedLock(isOwnError: Bool) async throws {
+        @Sendable func code(hasBug: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                let isLocked = context.variable(false)
+                let handler = MessageHandler.on(Self.add) { number in
+                    try await context.condition("unlocked") { !isLocked.value }
+                    isLocked.set(true)
+                    defer { isLocked.set(false) }
+                    try await world.step("in \(number)", context, seconds: 1)
+                    if hasBug { throw Semantics.Declined() }
+                    try await world.step("out", context, seconds: 3, failures: isOwnError ? 0 : 1)
+                }
+                try await context.withHandlers([handler]) { try await context.sleep(for: .days(1)) }
+            }
+            return [workflow]
+        }
+        try await play(code(hasBug: isOwnError)) { simulation in
+            for number in 1...2 { try await simulation.signal("run", Self.add, number) }
+            #expect(try await simulation.status(after: 10) == .failed)
+            try await simulation.redeploy(code(hasBug: false))
+            try await simulation.control("run", .retry)
+            await simulation.advance(by: .seconds(20))
+            try await deploy(code(hasBug: false), simulation)
+            #expect(try await pauseReason(simulation) == "running")
+        }
+        #expect(world.effects.filter { $0 != "out failed" } == ["in 1", "out", "in 2", "out"])
+    }
+
+    @Test("a retry redoes a step of the function whose error has also rejected an update")
+    func sharedFailure() async throws {
+        let code = Semantics.workflow { context in
+            let failure = context.variable((any Error)?.none)
+            let handler = MessageHandler.on(Self.withdraw) { amount in
+                if let error = failure.value { throw error }
+                return amount
+            }
+            try await context.withHandlers([handler]) {
+                do { try await world.step("pay", context, failures: 1) } catch {
+                    failure.set(error)
+                    try await context.sleep(for: .seconds(4))
+                    throw error
+                }
+            }
+        }
+        try await play([code]) { simulation in
+            #expect(try await withdraw(1, simulation.node(1)) == "rejected 51")
+            #expect(try await simulation.status() == .failed)
+            try await simulation.control("run", .retry)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["pay failed", "pay"])
+    }
+
+    @Test(
+        "a run does not continue as new without a removed handler, and a rollback loses nothing",
+        arguments: [false, true])
+    func removed(isStrict: Bool) async throws {
+        @Sendable func code(hasHandler: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                guard context.executionNumber == 1 else { return }
+                let handler = MessageHandler.on(Self.add) { try await world.step("add \($0)", context, seconds: 1) }
+                try await context.withHandlers(hasHandler ? [handler] : []) {
+                    _ = try await context.receive(Semantics.proceed)
+                    try await context.waitForHandlers(stopping: true)
+                }
+                try await context.continueAsNew(NoInput())
+            }
+            return [isStrict ? workflow.strict() : workflow]
+        }
+        try await play(code(hasHandler: true)) { simulation in
+            try await simulation.signal("run", Self.add, 1)
+            await simulation.advance(by: .seconds(5))
+            try await deploy(code(hasHandler: false), simulation)
+            try await simulation.signal("run", Self.add, 2)
+            try await simulation.signal("run", Semantics.proceed, 1)
+            try #require(try await simulation.status() == .paused)
+            try await deploy(code(hasHandler: true), simulation)
+            #expect(try await simulation.status() == .completed)
+        }
+        #expect(world.effects == ["add 1", "add 2"])
+    }
 }

@@ -89,4 +89,18 @@ import Testing
             #expect(try await simulation.status() == .running)
         }
     }
+
+    @Test("an undo step has the headers of its registration")
+    func undo() async throws {
+        let code = Semantics.workflow { context in
+            try await context.compensating { scope in
+                try await context.withHeaders(["user": "ann"]) {
+                    scope.undo("refund") { _ in world.add(context.headers["user"] ?? "nobody") }
+                }
+                throw Semantics.Declined()
+            }
+        }
+        try await play([code]) { (simulation) throws in #expect(try await simulation.status() == .failed) }
+        #expect(world.effects == ["ann"])
+    }
 }
