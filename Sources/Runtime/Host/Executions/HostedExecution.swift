@@ -111,6 +111,7 @@ final class HostedExecution: Sendable {
         facts["startedBy"] = context.startedBy.map(JSONValue.string)
         facts["traceparent"] = execution.recorded.trace.map { .string($0.traceparent) }
         facts["headers"] = headers
+        if execution.hasUndescribedSteps { facts["hasUndescribedSteps"] = true }
         if execution.isDryRun { facts["isDryRun"] = true }
         return .object(facts)
     }

@@ -21,8 +21,8 @@ package struct BranchScope: Sendable {
     package var handledError: (any Error)?
     /// The headers that steps, children and signals get from here.
     package var headers: [String: String] = [:]
-    /// Set inside the handler of a signal or an update.
-    var isInHandler = false
+    /// Inside the handler of a signal or an update, its message.
+    var handledMessage: StepKey?
     /// Set during the start of a child that is cancelled with its caller.
     var cancelsChild = false
 

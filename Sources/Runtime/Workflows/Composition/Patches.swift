@@ -40,6 +40,15 @@ extension RunExecution {
         return patches
     }
 
+    /// Whether a step lacks a fingerprint. If an SDK describes all its steps, that one is from before version 0.3.0.
+    package var hasUndescribedSteps: Bool {
+        var isFound = false
+        recorded.steps.visit { key, step in
+            isFound = isFound || step.fingerprint == 0 && key.name.text.utf8.first != UInt8(ascii: "$")
+        }
+        return isFound
+    }
+
     package func isPatched(_ id: String) async throws -> Bool {
         try checkName(id)
         // One answer for the run, however often it asks.

@@ -52,10 +52,8 @@ extension RunExecution {
     private func mayFollowRetriedFailure(_ step: StepKey) -> Bool {
         guard let time = recorded.steps[step]?.recordedAt else { return false }
         // No record has the time of a handler's own error.
-        let isInHandler = BranchScope.current.isInHandler
-        return state.withLock {
-            $0.matcher.retries.contains { time < $0.retriedAt && (isInHandler || $0.failedAt < time) }
-        }
+        if let message = BranchScope.current.handledMessage, recorded.isMarked(.unfinished, message) { return true }
+        return state.withLock { $0.matcher.retries.contains { $0.failedAt < time && time < $0.retriedAt } }
     }
 
     private func checkExpired(_ condition: StepKey, limit: Duration?) throws {

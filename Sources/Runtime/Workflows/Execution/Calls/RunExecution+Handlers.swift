@@ -83,7 +83,7 @@ extension RunExecution {
         // A handler that starts after the run's cancellation is no cleanup.
         restore(.owed)
         var scope = BranchScope.current
-        (scope.prefix, scope.isInHandler) = (message.prefix, true)
+        (scope.prefix, scope.handledMessage) = (message.prefix, message.key)
         scope.headers.merge(message.headers) { $1 }
         let answer: MessageContent
         do {
@@ -171,7 +171,7 @@ extension RunExecution {
     }
 
     func checkOutsideHandler(_ action: String) throws {
-        guard BranchScope.current.isInHandler else { return }
+        guard BranchScope.current.handledMessage != nil else { return }
         throw WorkflowError(
             .wrongState, "a handler cannot \(action); set a variable, and let the workflow function do that")
     }

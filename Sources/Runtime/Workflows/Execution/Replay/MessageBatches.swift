@@ -51,7 +51,9 @@ extension RunExecution {
 
     /// The mailboxes of which the function has got some messages, but fewer than earlier code, with that number.
     private var incompleteMailboxes: [String: UInt64] {
-        guard let messages = recorded.messages, state.withLock({ $0.unclaimed.hasUnclaimed(after: .min) }) else {
+        guard let messages = recorded.messages,
+            recorded.isBaselineOfOperator || state.withLock({ $0.unclaimed.hasUnclaimed(after: .min) })
+        else {
             return [:]
         }
         var counts: [String: UInt64] = [:]

@@ -289,7 +289,10 @@ import Testing
             return [workflow]
         }
         try await play(code(hasBug: isOwnError)) { simulation in
-            for number in 1...2 { try await simulation.signal("run", Self.add, number) }
+            for number in 1...2 {
+                try await simulation.signal("run", Self.add, number)
+                await simulation.advance(by: .milliseconds(100))
+            }
             #expect(try await simulation.status(after: 10) == .failed)
             try await simulation.redeploy(code(hasBug: false))
             try await simulation.control("run", .retry)

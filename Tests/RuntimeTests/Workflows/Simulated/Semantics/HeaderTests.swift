@@ -94,7 +94,7 @@ import Testing
     func undo() async throws {
         let code = Semantics.workflow { context in
             try await context.compensating { scope in
-                try await context.withHeaders(["user": "ann"]) {
+                await context.withHeaders(["user": "ann"]) {
                     scope.undo("refund") { _ in world.add(context.headers["user"] ?? "nobody") }
                 }
                 throw Semantics.Declined()
