@@ -389,3 +389,19 @@ func TestABranchThatFailsWhileNothingWaitsForItIsLoggedAtOnce(t *testing.T) {
 	equal(t, strings.Count(log.String(), "nothing waits for it"), 1)
 	equal(t, strings.Count(log.String(), "broken handler"), 1)
 }
+
+func TestCleanupRunsAfterAScopeAroundFirstHasReturnedTheCancellation(t *testing.T) {
+	effects := new(journal)
+	sim, run := simulated(t, func(w *Context) (None, error) {
+		_, err := Timeout(w, time.Hour, func(w *Context) (_ None, err error) {
+			_, _ = First(w, Go(w, func(w *Context) (None, error) { err = forever(w); return none, err }))
+			return none, err
+		})
+		_ = Do(w, "clean", effects.step("clean"))
+		return none, err
+	})
+	sim.Advance(time.Second)
+	must(t, sim.Cancel(limited(t), "run", ""))
+	fails(t, second(run.Result(limited(t))), ErrCancelled, "")
+	equal(t, effects.String(), "clean")
+}

@@ -167,10 +167,12 @@ const firstPatch = "flotilla.cancel-after-first"
 
 // settleHearing precedes each call, so that firstPatch is recorded only where it matters.
 func (b *branch) settleHearing() {
-	if b.mayHaveHeard {
-		b.mayHaveHeard = false
+	// A scope's reply may have delivered the cancellation since First.
+	isUnsettled := b.mayHaveHeard && !b.hasHeard
+	b.mayHaveHeard = false
+	if isUnsettled {
 		isStillOwed, _ := Patched(&b.execution.context, firstPatch) // A cancelled branch starts no step anyway.
-		b.hasHeard = !isStillOwed
+		b.hasHeard = b.hasHeard || !isStillOwed
 	}
 }
 
