@@ -53,7 +53,9 @@ type scope struct {
 	// misuse fails a handler that ignores the error of Undo.
 	misuse error
 	// isFailing says that a saga's code has failed, so that it takes no handlers.
-	isSaga, isFailing bool
+	isFailing bool
+	// kind is the call that has opened a saga, a shield or a timeout.
+	kind wire.Kind
 }
 
 // call is a frame that waits for its reply.

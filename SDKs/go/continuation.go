@@ -124,7 +124,7 @@ func (b *branch) leaveScope(c *call, inner *scope) {
 	if !b.hasContinued {
 		err = context.Canceled
 	}
-	if b.execution.hasListeners(inner) {
+	if b.execution.hasHandlers(inner) {
 		// ContinueAsNew has dropped the undo steps so far, but a cancelled handler may register another.
 		err = context.Canceled
 		b.execution.releaseListeners(inner, true)

@@ -7,7 +7,8 @@ import "flotilla.example/flotilla/internal/wire"
 // WaitForHandlers first. A second handler for one signal gives ErrDuplicateStep.
 //
 // An error or a panic of the handler fails the run. The function is cancelled first, as a branch is: its calls return
-// context.Canceled, and its undo steps and shields run.
+// context.Canceled, and its undo steps and shields run. A saga inside a Shield would miss that failure, so there Handle
+// gives ErrWrongState.
 func (s Signal[T]) Handle(w *Context, handler func(w *Context, value T) error) error {
 	l := &listener{kind: "signal", name: s.name}
 	if handler != nil {
@@ -94,6 +95,10 @@ func addListener[T any](w *Context, l *listener) error {
 	if l.code == nil {
 		return newError(ErrInvalidInput, "the handler of %s '%s' is nil", l.kind, l.name)
 	}
+	if l.owner = b.scope.saga(); l.kind == "signal" && l.owner.isShielded() {
+		return newError(ErrWrongState,
+			"the handler of signal '%s' could not fail a saga inside a shield; use Receive or an update", l.name)
+	}
 	e := w.execution
 	if e.listener(l.kind, l.name) != nil {
 		return newError(ErrDuplicateStep, "%s '%s' has a handler already", l.kind, l.name)
@@ -101,19 +106,39 @@ func addListener[T any](w *Context, l *listener) error {
 	settings := object{"update": l.kind == "update", "type": typeName[T](), "validates": l.validator != nil}
 	encoded, _ := encode(settings, "an option") // Strings and booleans always encode.
 	l.execution, l.decodes, l.request = e, decodes[T], wire.Frame{Kind: wire.Handle, Name: l.name, Options: encoded}
-	l.register(b.scope)
+	if !l.owner.isFailing {
+		e.listeners = append(e.listeners, l)
+		l.listen()
+	}
 	return nil
 }
 
-// register gives the listener to the nearest open saga, so that no other scope around it can end it.
-func (l *listener) register(s *scope) {
-	for s.parent != nil && (!s.isSaga || s.isClosed) {
+// saga returns the nearest open saga, or else scope 0.
+func (s *scope) saga() *scope {
+	for s.parent != nil && (s.kind != wire.Compensating || s.isClosed) {
 		s = s.parent
 	}
-	if l.owner = s; !s.isFailing {
-		l.execution.listeners = append(l.execution.listeners, l)
-		l.listen()
+	return s
+}
+
+func (s *scope) isShielded() bool {
+	for s != nil && (s.kind != wire.Shield || s.isClosed) {
+		s = s.parent
 	}
+	return s != nil
+}
+
+// hasHandlers reports whether s is a saga with a listener, or with a handler that is running inside it.
+func (e *execution) hasHandlers(s *scope) bool {
+	if s.kind != wire.Compensating {
+		return false
+	}
+	for f := range e.futures {
+		if f.call.kind == wire.Handle && s.contains(f.scope) {
+			return true
+		}
+	}
+	return e.hasListeners(s)
 }
 
 func (e *execution) hasListeners(saga *scope) bool {
@@ -125,8 +150,7 @@ func (e *execution) hasListeners(saga *scope) bool {
 	return false
 }
 
-// releaseListeners removes the listeners of a failing saga, or passes those of a successful one on. Their calls are
-// made again, because the library would leave them in the timeout or the shield around the saga.
+// releaseListeners removes the listeners of a saga that ends.
 func (e *execution) releaseListeners(saga *scope, isFailing bool) {
 	if saga.isFailing = isFailing; !e.hasListeners(saga) {
 		return
@@ -142,19 +166,13 @@ func (e *execution) releaseListeners(saga *scope, isFailing bool) {
 			e.write(wire.Frame{Kind: wire.Cancel, Call: c.number})
 			l.waiting, c.listener = nil, nil
 		}
-		if !isFailing {
-			l.register(saga.parent)
-		}
 	}
 }
 
-// handlerOutside returns the handler that s is part of, unless that belongs to the saga or has opened it.
-func (s *scope) handlerOutside(saga *scope) *scope {
+// handler returns the handler that s is part of, or nil.
+func (s *scope) handler() *scope {
 	for s != nil && !s.isHandler {
 		s = s.parent
-	}
-	if s == nil || s.contains(saga) || saga.contains(s) {
-		return nil
 	}
 	return s
 }
@@ -239,7 +257,7 @@ func (e *execution) validate(f wire.Frame, answer func(verdict []byte)) {
 		if l := e.listener("update", f.Name); l != nil && l.validator != nil {
 			return l.validator(&Context{execution: e, origin: &f}, f.Payload)
 		}
-		return nil // Its saga has failed since the query was sent.
+		return nil // Its saga has ended since the query was sent.
 	}, func(err error) {
 		if err == nil {
 			answer([]byte("null"))

@@ -62,13 +62,13 @@ func TestTheNextAttemptOfNestedSagasGetsTheLaterMessagesAfterACrash(t *testing.T
 			attempt := attempt
 			_, _ = Compensating(w, func(w *Context, outer *Saga) (None, error) {
 				_, _ = Compensating(w, func(w *Context, _ *Saga) (None, error) {
-					return none, credit.Handle(w, func(w *Context, n int) (int, error) {
+					_ = credit.Handle(w, func(w *Context, n int) (int, error) {
 						_ = outer.Undo("release", effects.step(fmt.Sprint(attempt, n)))
 						defer Shield(w, func(w *Context) error { return second(closing.Receive(w)) })
 						return 0, forever(w)
 					})
+					return none, second(word.Receive(w))
 				})
-				_, _ = word.Receive(w)
 				return none, errSoldOut
 			})
 		}
@@ -88,19 +88,46 @@ func TestTheNextAttemptOfNestedSagasGetsTheLaterMessagesAfterACrash(t *testing.T
 	equal(t, effects.String(), "a1 b2")
 }
 
-func TestTheHandlerOfASuccessfulSagaOutlivesATimeout(t *testing.T) {
-	sim, _ := simulated(t, func(w *Context) (None, error) {
-		_, _ = Timeout(w, 10*time.Second, func(w *Context) (None, error) {
-			_, _ = Compensating(w, func(w *Context, _ *Saga) (None, error) {
-				return none, credit.Handle(w, func(w *Context, n int) (int, error) { return n, Sleep(w, 20*time.Second) })
+func TestASuccessfulSagaRemovesItsHandlerAndLetsARunningOneFinish(t *testing.T) {
+	effects := new(journal)
+	sim, run := simulated(t, func(w *Context) (None, error) {
+		for _, base := range []int{10, 20} {
+			base := base
+			_, _ = Compensating(w, func(w *Context, saga *Saga) (None, error) {
+				_ = credit.Handle(w, func(w *Context, n int) (int, error) {
+					if err := Sleep(w, 20*time.Second); err != nil {
+						return 0, err
+					}
+					return base + n, saga.Undo("release", effects.step("release"))
+				})
+				return none, Sleep(w, 5*time.Second)
 			})
-			return none, forever(w)
-		})
-		return none, forever(w)
+			_ = Sleep(w, time.Minute)
+		}
+		return none, nil
 	})
-	sim.Advance(time.Second)
-	returns(t, 1)(credit.Send(limited(t), sim, "run", 1))
-	returns(t, 2)(credit.Send(limited(t), sim, "run", 2))
+	returns(t, 11)(credit.Send(limited(t), sim, "run", 1))
+	returns(t, 22)(credit.Send(limited(t), sim, "run", 2))
+	must(t, second(run.Result(limited(t))))
+	equal(t, effects.String(), "")
+}
+
+func TestASagaInsideAShieldRefusesOnlyTheHandlersOfSignals(t *testing.T) {
+	var outside, update, signal error
+	_, run := simulated(t, func(w *Context) (None, error) {
+		return none, Shield(w, func(w *Context) error {
+			outside = closing.Handle(w, func(*Context, None) error { return nil })
+			return second(Compensating(w, func(w *Context, _ *Saga) (None, error) {
+				update = credit.Handle(w, func(_ *Context, n int) (int, error) { return n, nil })
+				signal = word.Handle(w, func(*Context, string) error { return nil })
+				return none, nil
+			}))
+		})
+	})
+	must(t, second(run.Result(limited(t))))
+	must(t, outside)
+	must(t, update)
+	fails(t, signal, ErrWrongState, "inside a shield")
 }
 
 func TestAHandlerFromOutsideASagaFailsIfItRegistersAnUndoStep(t *testing.T) {

@@ -24,7 +24,7 @@ func scoped[T any](w *Context, f wire.Frame, o *options, code func(*scope) (T, e
 	}
 	var thrown error
 	if inner != nil {
-		b.scope = inner
+		b.scope, inner.kind = inner, c.kind
 		defer func() {
 			if b.isLeaving && !inner.isClosed && !b.execution.isOver.Load() {
 				b.leaveScope(c, inner)
@@ -34,7 +34,7 @@ func scoped[T any](w *Context, f wire.Frame, o *options, code func(*scope) (T, e
 		e := b.execution
 		if thrown == nil {
 			e.releaseListeners(inner, false)
-		} else if inner.joins || e.hasListeners(inner) {
+		} else if inner.joins || e.hasHandlers(inner) {
 			// A running step may still register its undo step.
 			e.pauseIfBug(thrown)
 			e.releaseListeners(inner, true)
@@ -91,11 +91,11 @@ type Saga struct {
 // returns the error of code, or ErrCompensationFailed if an undo step failed. If one of those branches has panicked by
 // the end of code, and nobody has called its Get, the saga fails with that panic.
 //
-// A handler that code registers counts as such a branch, and is removed if the saga fails. Otherwise it stays registered.
+// A handler that code registers counts as such a branch, and its registration ends with the saga, even on success.
 func Compensating[T any](w *Context, code func(w *Context, saga *Saga) (T, error)) (T, error) {
 	saga := &Saga{w: w}
 	value, err := scoped(w, wire.Frame{Kind: wire.Compensating}, &options{}, func(s *scope) (T, error) {
-		saga.scope, s.isSaga = s, true
+		saga.scope = s
 		value, err := code(w, saga)
 		if err == nil {
 			err = saga.err
@@ -146,6 +146,7 @@ func (s *Saga) takeUnseenPanic() error {
 //
 // It fails only if it is misused. An option that does not apply also fails the saga, so most callers can ignore the
 // error. A retry policy that is out of range pauses the run. A handler from outside the saga is refused, and fails.
+// In a handler that outlasts its successful saga, Undo does nothing.
 //
 // Options: Attempts, Retry, Key.
 func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...Option) error {
@@ -153,10 +154,14 @@ func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...O
 	if err != nil {
 		return err
 	}
+	handler := b.scope.handler()
 	if s.scope.isClosed {
+		if !s.scope.isFailing && s.scope.contains(handler) {
+			return nil
+		}
 		return newError(ErrWrongState, "Undo was called after its saga had ended")
 	}
-	if handler := b.scope.handlerOutside(s.scope); handler != nil {
+	if handler != nil && !handler.contains(s.scope) && !s.scope.contains(handler) {
 		handler.misuse = newError(ErrWrongState, "the saga would not wait for this handler; register the handler inside it")
 		return handler.misuse
 	}

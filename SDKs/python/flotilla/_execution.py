@@ -200,10 +200,18 @@ class Execution(WorkflowLoop):
                 return True
             if not all(map(self._waits_only_for_tasks, self.calls.values())):
                 return True
-            blocked = next((branch for branch in reversed(self.branches.values()) if branch.is_blocked), None)
-            if blocked is None:
+            blocked = [branch for branch in reversed(self.branches.values()) if branch.is_blocked]
+            if not blocked:
                 return True
-            blocked.cancel()
+            # Cleanup comes last, because another task may hold the lock that it waits for.
+            ordinary = next((branch for branch in blocked if not _is_cleanup(branch)), None)
+            if ordinary is None and not self.is_replaying:
+                log.warning(
+                    "the cleanup of workflow %s (%s) is cancelled: nothing can wake it after a handler's failure",
+                    self.info.workflow,
+                    self.info.id,
+                )
+            (ordinary or blocked[0]).cancel()
             if not self.drain():
                 break
         return False
@@ -519,7 +527,9 @@ class Execution(WorkflowLoop):
         """Runs the code of a scope in a task of its own, and reports its end."""
         branch = self._scopes[number] = self.create_task(coroutine, context=context)
         branch.cause, branch.path = call.cause, call.branch.path
-        branch.scope, branch.has_heard, branch.caller = Scope(number, call.branch.scope), has_heard, call.branch
+        # A shield has the number of its call, and a map's items have the following ones.
+        branch.scope = Scope(number, call.branch.scope, "shield" if number == call.number else "plain")
+        branch.has_heard, branch.caller = has_heard, call.branch
         branch.add_done_callback(functools.partial(self._scope_ended, branch.scope))
         return branch
 
@@ -647,6 +657,10 @@ class Execution(WorkflowLoop):
             self.host.remember_failure(self.info.id, problem)
         self.leave(self.root, problem)
         return problem
+
+
+def _is_cleanup(branch: Branch) -> bool:
+    return branch.scope.is_shielded() or _cleanup.is_waiting(branch) or _cleanup.is_waiting(branch.cleans_for)
 
 
 def outcome_of(branch: Branch) -> BaseException | None:

@@ -17,7 +17,7 @@ from ._encoding import encode, options
 from ._execution import Execution, outcome_of, required
 from ._loop import Branch, Scope, log
 from ._sent_values import encode_in_run
-from .errors import DuplicateStep, RunCancelled
+from .errors import DuplicateStep, RunCancelled, WrongState
 
 
 @dataclass
@@ -79,10 +79,7 @@ class Handlers:
             self._by_label[handler.label] = handler
 
     def release(self, saga: Scope) -> bool:
-        """Removes the handlers of a failing saga, or passes those of a successful one on. Returns whether it had any.
-
-        Their waits are made again, because the engine would leave them in the map or the shield around the saga.
-        """
+        """Removes the handlers of a saga that ends. Returns whether it had any, or one is running inside it."""
         for number, handler in list(self.waits.items()):
             if handler.owner is saga:
                 self._execution.post(frames.CANCEL, number)
@@ -90,10 +87,7 @@ class Handlers:
         owned = [handler for handler in self._by_label.values() if handler.owner is saga]
         for handler in owned:
             del self._by_label[handler.label]
-            if saga.kind == "saga" and saga.outer is not None:
-                handler.owner = saga.outer.saga()
-                self.add(handler)
-        return bool(owned)
+        return bool(owned) or any(saga.contains(scope) for scope, _ in self._running.values())
 
     def _wait(self, handler: Handler) -> None:
         if self._is_closed:
@@ -161,7 +155,7 @@ class Handlers:
         """Returns the error of an update's validator, or null."""
         handler, execution = self._by_label.get(f"update '{name}'"), self._execution
         if handler is None:
-            # Its saga has failed since the query was sent.
+            # Its saga has ended since the query was sent.
             return encode(None)
         try:
             value = convert(handler.decode, parse(_field_sets.unlisted(payload)))
@@ -199,6 +193,10 @@ def register(handler: Handler) -> None:
     execution = required("handle")
     # This refuses a query handler, a validator or a predicate.
     handler.owner = execution.branch().scope.saga()
+    if handler.output is None and handler.owner.is_shielded():
+        raise WrongState(
+            f"the handler of {handler.label} could not fail a saga inside a shield; use receive or an update"
+        )
     if execution.handlers is None:
         execution.handlers = Handlers(execution)
     execution.handlers.add(handler)

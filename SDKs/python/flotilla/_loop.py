@@ -23,7 +23,7 @@ _ROUNDS_MAX = 500_000
 _UNWINDINGS_MAX = 100
 _STOPPED_PATCH = "flotilla.await-stopped-task"
 
-ScopeKind = Literal["plain", "saga", "failing saga", "handler"]
+ScopeKind = Literal["plain", "saga", "failing saga", "handler", "shield"]
 
 
 class Scope:
@@ -51,12 +51,19 @@ class Scope:
             scope = scope.outer
         return scope
 
-    def is_handler_outside(self, saga: "Scope") -> bool:
-        """Whether this is part of a handler that neither belongs to a saga nor has opened it."""
+    def handler(self) -> "Scope":
+        """Returns the handler that this is part of, or else the root."""
         scope = self
         while scope.outer is not None and scope.kind != "handler":
             scope = scope.outer
-        return not scope.contains(saga) and not saga.contains(scope)
+        return scope
+
+    def is_shielded(self) -> bool:
+        """Whether this is an open shield, or inside one."""
+        scope = self
+        while scope.outer is not None and not (scope.is_open and scope.kind == "shield"):
+            scope = scope.outer
+        return scope.kind == "shield"
 
     def contains(self, inner: "Scope | None") -> bool:
         """Whether a scope is this one, or inside it."""

@@ -29,6 +29,7 @@ _MISSED_PATCH = "flotilla.compensate-after-wait"
 _WRAPPED_PATCH = "flotilla.cancel-map-when-wrapped"
 # Histories from before this patch gave `CompensationFailed` no changed or wrapped error as its `cause`.
 _CAUSE_PATCH = "flotilla.saga-cause"
+_UNDO_OUTSIDE = "undo works only in workflow code inside its compensating block"
 
 
 class Compensation:
@@ -92,15 +93,21 @@ class Compensation:
     def undo(self, step: AnyStep[P], /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Registers a step that runs if the block raises.
 
-        Without a retry policy or `at_most_once`, it is retried until it succeeds.
+        Without a retry policy or `at_most_once`, it is retried until it succeeds. In a handler that outlasts its
+        successful block, this does nothing.
         """
         if not isinstance(step, Step):
             raise TypeError(f"undo takes a step and its arguments, as in undo(refund, order), not {step!r}")
-        if self._scope is None or not self._scope.is_open or running() is not self._execution:
-            raise WrongState("undo works only in workflow code inside its compensating block")
-        execution = self._execution
+        if self._scope is None or running() is not self._execution:
+            raise WrongState(_UNDO_OUTSIDE)
+        execution, saga = self._execution, self._scope
         task = None if execution.handlers is None else asyncio.current_task(execution)
-        if isinstance(task, Branch) and task.scope.is_handler_outside(self._scope):
+        handler = task.scope.handler() if isinstance(task, Branch) else None
+        if not saga.is_open:
+            if saga.kind == "saga" and saga.contains(handler):
+                return
+            raise WrongState(_UNDO_OUTSIDE)
+        if handler is not None and not handler.contains(saga) and not saga.contains(handler):
             raise WrongState("the saga would not wait for this handler; register the handler inside its block")
         number = execution.last_number = execution.last_number + 1
         step._check_arguments(execution, args, kwargs)
@@ -144,6 +151,7 @@ def compensating() -> Compensation:
     """Returns a block for `async with`. If it raises or is cancelled, its undo steps run in reverse order.
 
     Before that, the tasks and handlers that the block has started are cancelled, and their running steps finish.
+    A handler's registration ends with the block, even if that succeeds.
     """
     return Compensation()
 

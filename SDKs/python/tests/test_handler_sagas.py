@@ -78,7 +78,7 @@ async def test_the_next_attempt_of_nested_sagas_gets_the_later_messages_after_a_
             async with flotilla.compensating() as outer:
                 async with flotilla.compensating():
                     add.handle(reserve)
-                await fail.receive()
+                    await fail.receive()
                 raise ValueError("declined")
 
     @flotilla.workflow
@@ -100,27 +100,49 @@ async def test_the_next_attempt_of_nested_sagas_gets_the_later_messages_after_a_
     assert effects == ["1a", "2b"]
 
 
-async def test_the_handler_of_a_successful_saga_outlasts_a_cancelled_item(simulate) -> None:
-    async def answer(item: str) -> str:
-        await asyncio.sleep(20)
-        return item
+async def test_a_successful_saga_removes_its_handler_and_lets_a_running_one_finish(simulate) -> None:
+    undone = []
+    release = flotilla.step(undone.append)
 
-    async def register(_: int) -> None:
-        async with flotilla.compensating():
-            add.handle(answer)
-        await asyncio.Event().wait()
+    async def attempt(name: str) -> None:
+        async with flotilla.compensating() as saga:
+
+            @add.handle
+            async def reserve(item: str) -> str:
+                await asyncio.sleep(20)
+                saga.undo(release, item)
+                return name + item
+
+            await asyncio.sleep(5)
 
     @flotilla.workflow
     async def cart() -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(10):
-                await flotilla.map(register, [1])
-        await close.receive()
+        for name in "12":
+            await attempt(name)
+            await asyncio.sleep(60)
 
     async with simulate([cart], nodes=1) as sim:
         run = await sim.start(cart)
-        await sim.advance(1)
-        assert [await run.update(add, item) for item in "ab"] == ["a", "b"]
+        assert [await run.update(add, item) for item in "ab"] == ["1a", "2b"]
+        await run.result()
+    assert undone == []
+
+
+async def test_a_saga_inside_a_shield_refuses_only_the_handlers_of_signals(simulate) -> None:
+    async def cleanup() -> None:
+        close.handle(lambda: None)
+        async with flotilla.compensating():
+            add.handle(lambda item: item)
+            fail.handle(lambda: None)
+
+    @flotilla.workflow
+    async def cart() -> None:
+        async with flotilla.compensating():
+            with pytest.raises(flotilla.WrongState, match=r"signal 'fail'.*inside a shield"):
+                await flotilla.shield(cleanup())
+
+    async with simulate([cart], nodes=1) as sim:
+        await (await sim.start(cart)).result()
 
 
 async def test_a_handler_from_outside_a_saga_cannot_register_its_undo_steps(simulate) -> None:

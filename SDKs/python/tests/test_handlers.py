@@ -311,7 +311,7 @@ async def test_a_handler_that_fails_only_in_a_replay_pauses_the_run(message, rea
 
 
 @pytest.mark.parametrize("around", [lambda wait: wait, flotilla.shield])
-async def test_cleanup_that_waits_for_a_handler_ends_after_another_has_failed(simulate, around) -> None:
+async def test_cleanup_that_waits_for_a_handler_ends_after_another_has_failed(simulate, around, caplog) -> None:
     @flotilla.workflow
     async def waiting() -> None:
         closed = asyncio.Event()
@@ -326,6 +326,36 @@ async def test_cleanup_that_waits_for_a_handler_ends_after_another_has_failed(si
         run = await sim.start(waiting, signal=(number, 0))
         with pytest.raises(flotilla.RunFailed, match="not positive"):
             await run.result(timeout=5)
+    assert "cleanup of workflow waiting" in caplog.text
+
+
+@pytest.mark.parametrize("around", [asyncio.ensure_future, flotilla.shield])
+async def test_cleanup_gets_the_lock_of_a_blocked_task_after_a_handler_has_failed(simulate, around, caplog) -> None:
+    effects = []
+    note = flotilla.step(effects.append)
+
+    @flotilla.workflow
+    async def locking() -> None:
+        lock = asyncio.Lock()
+
+        async def locked(work) -> None:
+            async with lock:
+                await work()
+
+        holder = asyncio.create_task(locked(asyncio.Event().wait))
+        number.handle(positive)
+        try:
+            await asyncio.sleep(3600)
+        finally:
+            await around(locked(lambda: note("clean")))
+            holder.cancel()
+
+    async with simulate([locking], nodes=1) as sim:
+        run = await sim.start(locking, signal=(number, 0))
+        with pytest.raises(flotilla.RunFailed, match="not positive"):
+            await run.result(timeout=5)
+    assert effects == ["clean"]
+    assert "cleanup of workflow" not in caplog.text
 
 
 async def test_a_handler_may_take_its_arguments_only_by_keyword(simulate) -> None:

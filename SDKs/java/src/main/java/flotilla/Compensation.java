@@ -7,7 +7,7 @@ import java.util.List;
 public final class Compensation {
     private final Execution execution;
     private final List<Integer> undos = new ArrayList<>();
-    private int scope;
+    private Scope scope;
 
     private Compensation(Execution execution) {
         this.execution = execution;
@@ -17,7 +17,7 @@ public final class Compensation {
         var compensation = new Compensation(fiber.execution);
         try {
             return fiber.callScope(new Frame(Wire.COMPENSATING), () -> {
-                compensation.scope = fiber.scope.number;
+                compensation.scope = fiber.scope;
                 fiber.scope.isSaga = true;
                 return part.run(compensation);
             });
@@ -40,15 +40,18 @@ public final class Compensation {
     public void undo(String name, StepOptions options, StepAction code) {
         Scope caller = execution.fiber().scope;
         Check.that(!options.isAtMostOnce, "an undo step cannot run at most once");
-        if (!execution.scopes.containsKey(scope)) {
+        Scope handler = caller.handler();
+        if (!execution.scopes.containsKey(scope.number)) {
+            if (!scope.isFailing && scope.contains(handler)) return;
             throw new FlotillaException(ErrorCode.WRONG_STATE, "undo was called after its compensating part had ended");
         }
-        if (caller.isHandlerOutside(execution.scopes.get(scope))) {
+        if (handler != null && !handler.contains(scope) && !scope.contains(handler)) {
             throw new FlotillaException(
                     ErrorCode.WRONG_STATE, "the saga would not wait for this handler; register the handler inside it");
         }
         var step = new Step(name, Step.function(code), options.retry, false, TypeRef.VOID);
-        Frame frame = options.undoFrame(name, caller.number, execution.host.values).call(execution.reserve(1)).scope(scope);
+        Frame frame = options.undoFrame(name, caller.number, execution.host.values).call(execution.reserve(1))
+                .scope(scope.number);
         execution.send(frame);
         execution.steps.put(frame.call, step);
         undos.add(frame.call);

@@ -309,6 +309,7 @@ final class Fiber implements Runnable {
         Frame event = next();
         Outcome<T> outcome = null;
         if (event.kind == Wire.ENTER) {
+            if (call.kind == Wire.SHIELD) execution.scopes.get(event.call).isShield = true;
             outcome = runScope(event.call, part);
             event = next();
             if (outcome.error() instanceof Continuation continuation) throw continuation;
@@ -341,6 +342,7 @@ final class Fiber implements Runnable {
         // A cancelled branch may have registered a handler.
         if ((number == 0 || inner.isSaga) && execution.handlers != null) execution.handlers.end(inner);
         inner.isSaga = false;
+        inner.isShield = false;
         scope = outer;
         execution.scopes.remove(number);
         Frame end = outcome.error() == null ? new Frame(Wire.EXIT) : thrown(outcome.error(), isFinal);

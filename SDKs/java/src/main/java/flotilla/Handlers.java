@@ -37,16 +37,20 @@ final class Handlers {
     /** Registers a handler. Its code returns the encoded answer. */
     <T> void add(boolean isUpdate, String name, TypeRef<T> type, MessageAction<? super T> validator, Part<T, byte[]> code) {
         var handler = new Handler<>(isUpdate, name, type, validator, code);
+        if (!isUpdate && handler.owner.isShielded()) {
+            throw new FlotillaException(ErrorCode.WRONG_STATE,
+                    "the handler of " + handler + " could not fail a saga inside a shield; use receive or an update");
+        }
         if ((isUpdate ? updates : signals).putIfAbsent(name, handler) != null) {
             throw new FlotillaException(ErrorCode.DUPLICATE_STEP, handler + " has a handler already");
         }
-        handler.moveTo(execution.fiber().scope.saga());
+        if (isEnding(handler.owner)) handler.remove(); else handler.listen();
     }
 
     /** Returns the verdict for a CHECK or a QUERY with the flag VALIDATE. */
     byte[] validate(Frame request) {
         Handler<?> handler = updates.get(request.name);
-        // Its saga may have failed since the query was sent.
+        // Its saga may have ended since the query was sent.
         return (handler == null || handler.validator == null ? Json.NULL : handler.verdict(request)).bytes();
     }
 
@@ -55,14 +59,17 @@ final class Handlers {
         return fiber == root.fiber && root.isAbandoned && fiber.scope.isAbandoned;
     }
 
-    /** Cancels the handlers of the function or of a failing saga, and waits for them. A successful saga passes its own on. */
+    /**
+     * Removes the handlers of the function or of a saga. The running ones are cancelled and awaited, but a successful
+     * saga leaves them to the saga or the function around it.
+     */
     void end(Scope scope) {
         isClosed |= scope == root;
         Scope heir = scope == root || scope.isFailing ? scope : scope.outer.saga();
         openCalls.replaceAll((call, owner) -> owner == scope ? heir : owner);
         for (var named : List.of(signals, updates)) {
             for (Handler<?> handler : List.copyOf(named.values())) {
-                if (handler.owner == scope) handler.moveTo(heir);
+                if (handler.owner == scope) handler.remove();
             }
         }
         if (!isEnding(heir)) return;
@@ -92,7 +99,8 @@ final class Handlers {
         private final TypeRef<T> type;
         private final MessageAction<? super T> validator;
         private final Part<T, byte[]> code;
-        private Scope owner;
+        private final Scope owner = execution.fiber().scope.saga();
+        private boolean isRemoved;
         /** The call that waits for the next message, or 0. */
         private int waiting;
         /** Whether a waiting call has received the run's cancellation. */
@@ -106,17 +114,15 @@ final class Handlers {
             this.code = code;
         }
 
-        /** The wait is made again, because the library would leave it in the timeout or the shield around a saga. */
-        void moveTo(Scope heir) {
+        void remove() {
+            isRemoved = true;
             cancel(waiting);
-            owner = heir;
-            if (isEnding(owner)) (isUpdate ? updates : signals).remove(name);
-            listen();
+            (isUpdate ? updates : signals).remove(name);
         }
 
         void listen() {
             waiting = 0;
-            if (isClosed || owner.isFailing || owner.isAbandoned) return;
+            if (isClosed || isRemoved || owner.isAbandoned) return;
             Frame call = new Frame(Wire.HANDLE, name).scope(owner.number).flags(hasHeard ? Wire.FLAG_HEARD : 0)
                     .options("update", isUpdate, "type", type.toString(), "validates", validator != null);
             waiting = execution.call(call, this::receive);

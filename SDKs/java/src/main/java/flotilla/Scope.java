@@ -17,6 +17,8 @@ final class Scope {
     boolean isHandler;
     /** Whether it is a saga that is still open. */
     boolean isSaga;
+    /** Whether it is a shield that is still open. */
+    boolean isShield;
     /** Whether its code has thrown. */
     boolean isFailing;
     /** Whether it encloses a call of continueAsNew, so that its further calls are cleanup. */
@@ -33,14 +35,20 @@ final class Scope {
         return scope;
     }
 
-    /** Returns whether this is part of a handler that neither belongs to a saga nor has opened it. */
-    boolean isHandlerOutside(Scope saga) {
+    /** Returns the handler that this is part of, or null. */
+    Scope handler() {
         Scope scope = this;
         while (scope != null && !scope.isHandler) scope = scope.outer;
-        return scope != null && !scope.contains(saga) && !saga.contains(scope);
+        return scope;
     }
 
-    private boolean contains(Scope inner) {
+    boolean isShielded() {
+        Scope scope = this;
+        while (scope != null && !scope.isShield) scope = scope.outer;
+        return scope != null;
+    }
+
+    boolean contains(Scope inner) {
         while (inner != null && inner != this) inner = inner.outer;
         return inner == this;
     }

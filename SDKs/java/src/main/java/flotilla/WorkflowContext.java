@@ -286,10 +286,11 @@ public final class WorkflowContext extends RunContext {
      * function ends are cancelled, so call {@link #awaitHandlers} first. An exception cancels the function, and fails
      * the run.
      *
-     * <p>Inside {@link #compensating}, the handler belongs to the saga. If that fails, it removes the handler, cancels the
-     * running ones and waits for them before its undo steps start.
+     * <p>Inside {@link #compensating}, the registration ends with the saga. If that fails, it cancels the running handlers
+     * and waits for them before its undo steps start. If it succeeds, they continue, and their {@code undo} does nothing.
      *
-     * @throws FlotillaException with {@code DUPLICATE_STEP} if the signal has a handler already
+     * @throws FlotillaException with {@code DUPLICATE_STEP} if the signal has a handler already, or with
+     *     {@code WRONG_STATE} in a saga inside a shield, which would miss the handler's failure
      */
     public <T> void handle(Signal<T> signal, MessageAction<? super T> handler) {
         Objects.requireNonNull(handler, "handler");

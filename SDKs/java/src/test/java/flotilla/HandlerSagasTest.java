@@ -70,9 +70,9 @@ class HandlerSagasTest {
                                 w.shielded(() -> w.receive(WORD));
                             }
                         });
-                        return null;
+                        return w.receive(FAIL);
                     });
-                    throw new FlotillaException(ErrorCode.REJECTED, w.receive(FAIL));
+                    throw new FlotillaException(ErrorCode.REJECTED, "declined");
                 }));
             }
             return "";
@@ -94,24 +94,49 @@ class HandlerSagasTest {
     }
 
     @Test
-    void theHandlerOfASuccessfulSagaOutlivesATimeout() {
+    void aSuccessfulSagaRemovesItsHandlerAndLetsARunningOneFinish() {
         var cart = workflow("cart", w -> {
-            caught(() -> w.withTimeout(Duration.ofSeconds(10), () -> {
+            for (String attempt : List.of("1", "2")) {
                 w.compensating(saga -> {
                     w.handle(ADD, item -> {
                         w.sleep(Duration.ofSeconds(20));
-                        return item;
+                        saga.undo("release", step -> effects.add(item));
+                        return attempt + item;
                     });
+                    w.sleep(Duration.ofSeconds(5));
                     return null;
                 });
-                return w.receive(NEVER);
-            }));
-            return w.receive(WORD);
+                w.sleep(Duration.ofMinutes(1));
+            }
+            return "";
         });
         try (Simulation simulation = simulate(cart)) {
             Run<String> run = start(simulation, cart);
-            simulation.advance(Duration.ofSeconds(1));
-            for (String item : List.of("a", "b")) assertEquals(item, get(run.update(ADD, item)));
+            assertEquals("1a", get(run.update(ADD, "a")));
+            assertEquals("2b", get(run.update(ADD, "b")));
+            get(run.result());
+            assertEquals(List.of(), effects);
+            simulation.verifyReplays();
+        }
+    }
+
+    @Test
+    void aSagaInsideAShieldRefusesOnlyTheHandlersOfSignals() {
+        var cart = workflow("cart", w -> w.shielded(() -> {
+            w.handle(WORD, word -> { });
+            return w.compensating(saga -> {
+                w.handle(ADD, item -> item);
+                try {
+                    w.handle(FAIL, word -> { });
+                    return "accepted";
+                } catch (FlotillaException e) {
+                    assertEquals(ErrorCode.WRONG_STATE, e.code());
+                    return e.getMessage();
+                }
+            });
+        }));
+        try (Simulation simulation = simulate(cart)) {
+            assertContains("inside a shield", get(start(simulation, cart).result()));
         }
     }
 
