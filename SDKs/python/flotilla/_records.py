@@ -87,9 +87,10 @@ async def is_cancelled(name: str = "") -> bool:
 async def patched(change: str) -> bool:
     """Returns false in runs that passed this point before the change was deployed, and true in all others."""
     execution = required("patched")
-    if not (branch := execution.branch()).owed:
+    # Histories from before version 0.3.0 have raised a delayed cancellation here.
+    if not (branch := execution.branch()).owed or not execution.is_upgraded or "hasUndescribedSteps" in execution.facts:
         return await execution.call(frames.PATCHED, change).reply() == b"true"
-    # A delayed cancellation must reach the same call as in code without the patch.
+    # The cancellation must reach the same call as in code without the patch.
     depth = branch.owed_depth
     answer = await execution.is_patched(change)
     branch.owed_depth = depth

@@ -911,3 +911,31 @@ async def test_an_added_patch_does_not_take_the_cancellation_that_a_step_has_out
         await redeploy(run, lambda: patches.append(True))
         assert await asyncio.wait_for(run.update(payments, None), 30) == 1
     assert effects == ["unlock"]
+
+
+async def test_a_patch_still_raises_such_a_cancellation_in_a_run_of_an_earlier_version(monkeypatch) -> None:
+    @flotilla.step
+    async def charge() -> None:
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(20)
+
+    @flotilla.workflow
+    async def ordering() -> bool:
+        is_paid = False
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(5):
+                await charge()
+                await flotilla.patched("audit")
+                is_paid = True
+        await proceed.receive()
+        return is_paid
+
+    # That version described no step, and its `patched` raised like any other call.
+    monkeypatch.setattr(type(charge._describer), "describe", lambda *_: b"")
+    monkeypatch.setattr(flotilla, "patched", flotilla.now)
+    async with simulation([ordering], nodes=1) as fleet:
+        run = await fleet.start(ordering)
+        await fleet.advance(60)
+        await redeploy(run, monkeypatch.undo)
+        await run.signal(proceed, None)
+        assert await run.result() is False
