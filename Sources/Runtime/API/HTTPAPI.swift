@@ -40,6 +40,7 @@ package struct HTTPAPI: Sendable {
                 (problem.code, problem.failure) = (error.code.rawValue, error.code == .rejected ? error.failure : nil)
             }
             if (error as? WorkflowError)?.code == .notFound,
+                request.method != "GET" || request.segments.dropFirst(3).first != "updates",
                 (try? table.route(request.method, request.segments))?.shard == .run
             {
                 problem.detail += "; GET /v1/workflows lists them"

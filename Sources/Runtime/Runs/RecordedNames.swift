@@ -17,6 +17,15 @@ extension StepKey {
     }
 
     package var isRejection: Bool { name.text.hasPrefix("$left out/") }
+
+    /// Splits the name of a handler's step, such as `signal/add[3]/pay`, after its message. Nil for any other record.
+    package var inHandler: (message: Substring, name: Substring)? {
+        let text = name.text
+        guard text.hasPrefix("signal/") || text.hasPrefix("update/"),
+            let end = text.indices.first(where: { text[$0...].hasPrefix("]/") })
+        else { return nil }
+        return (text[...end], text[end...].dropFirst(2))
+    }
 }
 
 /// Names of what is recorded from inside a step. The workflow function never asks for these records.

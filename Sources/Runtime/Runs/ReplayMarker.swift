@@ -74,6 +74,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case undone
         /// The source of this fork has recorded this step out of the order of its calls.
         case misplaced
+        /// The source of this fork has recorded this step of another handler, or received this message, after the cut.
+        case rewound
         /// The history does not show whether the run has had this patch's old side. The occurrence is 1 if it is taken.
         case doubtful
         /// Code without this taken patch has started a step, which may be the patch's old side.

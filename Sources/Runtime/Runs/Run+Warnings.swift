@@ -137,6 +137,9 @@ extension ReplayMarker {
             "the function read checkpoint '\(call.key.name)' after its value was dropped, and got the argument of the "
                 + "replayed write; that differs if it is not deterministic, or if a deploy has changed it"
         case .omitted: "this fork lacks what earlier steps wrote to '\(call.key.name)', because that was too large"
+        case .rewound:
+            "this fork lacks \(call.key) and what follows it in its source; the steps of all branches and handlers run "
+                + "again from there, and later messages must be sent again"
         case .undone:
             "this fork keeps the steps from \(call.key) on, which its source has undone; to redo them, fork from that step"
         case .doubtful:

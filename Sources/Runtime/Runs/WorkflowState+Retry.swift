@@ -77,7 +77,8 @@ extension WorkflowState {
             isTimedOut ? "fork it from the first step that was undone, or start a new run" : "start a new run instead"
         let remedy =
             plan.forkStep.map {
-                "start the scope over with: flotilla workflow fork \(quoted(id)) --from \(quoted("\($0)"))"
+                "a fork also repeats what other branches and handlers did since then, and lacks the later messages; "
+                    + "start the scope over with: flotilla workflow fork \(quoted(id)) --from \(quoted("\($0)"))"
             }
             ?? otherwise
         return Refused(

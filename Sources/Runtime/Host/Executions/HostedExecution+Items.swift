@@ -250,7 +250,7 @@ extension HostedExecution {
         guard let scope = state.withLock({ $0.tree.scopes[item.scope]?.compensation }) else {
             throw ProtocolError("its scope is not an open compensating scope")
         }
-        let options = try item.options("key", "retry", "from", "atMostOnce")
+        let options = try item.options("key", "retry", "from", "atMostOnce", "transactional")
         let caller = try options.count("from").map { UInt32(clamping: $0) }
         let branch = caller.flatMap { caller in state.withLock { $0.tree.scopes[caller]?.branch } }
         let isAtMostOnce = try options.flag("atMostOnce") == true
@@ -258,7 +258,7 @@ extension HostedExecution {
         let body: @Sendable (StepContext) async throws -> Void = { _ = try await self.attempt($0, of: item.call) }
         scope.undo(
             hosted: item.name, key: options["key"].map { key in Result { try Self.label(key) } }, retry: policy,
-            runs: isAtMostOnce ? .atMostOnce : .atLeastOnce,
+            runs: isAtMostOnce ? .atMostOnce : .atLeastOnce, isTransactional: try options.flag("transactional") == true,
             arguments: item.payload.isEmpty ? nil : item.payload, in: branch, body)
     }
 }

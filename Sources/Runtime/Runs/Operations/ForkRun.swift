@@ -124,6 +124,7 @@ extension ForkRun: ReplicatedOperation {
             if let step = source.stepOutOfOrder(around: moment) {
                 run.record(Array("true".utf8), as: ReplayMarker(.misplaced, RecordKey(.step, step)).key, context)
             }
+            if let other = source.otherWork(after: origin.step, at: moment) { run.mark(.rewound, other, context) }
             if let undone = source.retryPlan?.forkStep, run.steps[undone] != nil {
                 run.record(Array("true".utf8), as: ReplayMarker(.undone, RecordKey(.step, undone)).key, context)
             }
@@ -324,5 +325,28 @@ extension RunMessages {
             fork.awakeables.insert(awakeable, for: key)
         }
         return fork.recordCount == 0 ? nil : fork
+    }
+}
+
+extension Run {
+    /// The first record that a fork drops although it need not follow from its step: that of another handler, or a
+    /// message if the fork is only meant to start a saga over.
+    fileprivate func otherWork(after step: StepKey, at moment: Int64) -> StepKey? {
+        guard let messages else { return nil }
+        var later: [(time: Int64, key: StepKey)] = []
+        let own = step.inHandler?.message
+        steps.visit { key, record in
+            if record.recordedAt > moment, RecordKey(.step, key).isEffect, !ChildKey.isStart(key),
+                key.inHandler?.message != own
+            {
+                later.append((record.recordedAt, key))
+            }
+        }
+        if own != nil || step == retryPlan?.forkStep {
+            messages.messages.visit { key, message in
+                if message.sentAt > moment, message.takenAt != nil { later.append((message.sentAt, key)) }
+            }
+        }
+        return later.min { $0 < $1 }?.key
     }
 }

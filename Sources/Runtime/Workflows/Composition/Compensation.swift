@@ -10,6 +10,7 @@ public final class CompensationScope: Sendable {
         var key: Result<String, any Error>?
         var policy: RetryPolicy
         var runs = StepRuns.atLeastOnce
+        var isTransactional = false
         var arguments: [UInt8]?
         /// The keyed step right before its registration.
         var follows: ByteText?
@@ -81,16 +82,16 @@ public final class CompensationScope: Sendable {
     /// Registers an undo step of a function in another language.
     /// - Parameter key: as `BranchScope.text(ofKey:)` returns it.
     package func undo(
-        hosted name: String, key: Result<String, any Error>?, retry: RetryPolicy, runs: StepRuns, arguments: [UInt8]?,
-        in branch: BranchScope?,
+        hosted name: String, key: Result<String, any Error>?, retry: RetryPolicy, runs: StepRuns,
+        isTransactional: Bool, arguments: [UInt8]?, in branch: BranchScope?,
         _ body: @escaping @Sendable (StepContext) async throws -> Void
     ) {
         let isClosure = arguments == nil
         let arguments = arguments ?? branch.flatMap(self.arguments(ofUndoIn:))
         add(
             Undo(
-                name: name, key: key, policy: retry, runs: runs, arguments: arguments, isClosure: isClosure,
-                headers: branch?.headers ?? [:], body: body)
+                name: name, key: key, policy: retry, runs: runs, isTransactional: isTransactional, arguments: arguments,
+                isClosure: isClosure, headers: branch?.headers ?? [:], body: body)
         )
     }
 
@@ -226,7 +227,7 @@ extension WorkflowContext {
         // Branches that are cancelled together undo at the same time, often with one name.
         let call = StepCall(
             name: undo.name, key: try undo.key?.get(), policy: undo.policy, runs: undo.runs,
-            mayOverlap: execution.semantics == .v2,
+            isTransactional: undo.isTransactional, mayOverlap: execution.semantics == .v2,
             arguments: undo.arguments, undoCause: cause,
             undoPosition: UndoPosition(rank: undo.rank, followsKey: undo.follows != nil))
         do {

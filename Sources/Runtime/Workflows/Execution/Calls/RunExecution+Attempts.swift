@@ -96,7 +96,7 @@ extension RunExecution {
     private func recordsStart(of call: StepCall, _ scope: BranchScope) -> Bool {
         // A time limit counts from the first attempt of the first owner.
         // In strict mode, the record keeps changed code from passing over a step in doubt, or taking its key.
-        if call.policy?.timeLimit != nil || isStrict { return true }
+        if call.policy?.timeLimit != nil || isStrict || call.isTransactional && followsRelease4 { return true }
         // The record of cleanup keeps code without the error from continuing, and a timed-out run from being retried.
         if call.undoCause != nil || scope.isShielded || recorded.hasTimeout && cancel.isMade { return followsRelease4 }
         // A cancellation would take this step in doubt for an added one, and skip its undo.

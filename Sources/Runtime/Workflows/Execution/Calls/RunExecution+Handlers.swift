@@ -5,8 +5,8 @@ import FlotillaValues
 // A handler is a `receive` followed by a branch, so it adds no kind of record. These rules hold for every language.
 
 struct HandlerState {
-    /// The number of messages that were received, and whose handlers have not ended.
-    var running = 0
+    /// The prefixes of the messages that were received, and whose handlers have not ended.
+    var running: Set<String> = []
     /// No further message goes to a handler in this execution.
     var isStopped = false
     /// The updates whose handlers were cancelled.
@@ -15,6 +15,8 @@ struct HandlerState {
     var rejected: Set<StepKey> = []
     /// The open wait of each mailbox that has a handler.
     var waits: [Mailbox: RecordKey] = [:]
+    /// The steps of handlers that the replay has left unclaimed, by their own names. The first new step fills it.
+    var droppedSteps: [Substring: [RecordKey]]?
 }
 
 /// The settings of a wait whose message goes to a handler.
@@ -66,8 +68,9 @@ extension RunExecution {
                 guard case .value(let value, let key, let sender, let own) = try await receive(box, as: type, for: wait)
                 else { continue }
                 let headers = try texts(of: own)
-                state.withLock { $0.handlers.running += 1 }
-                return HandledMessage(value: value, sender: sender, box: box, key: key, headers: headers)
+                let message = HandledMessage(value: value, sender: sender, box: box, key: key, headers: headers)
+                state.withLock { _ = $0.handlers.running.insert(message.prefix) }
+                return message
             }
         } catch is HandlersStopped {}
         return nil
@@ -77,7 +80,7 @@ extension RunExecution {
     /// - Throws: the error of a signal's handler, which has no sender to go to, and so must fail the function.
     package func handle<Value>(_ message: HandledMessage<Value>, _ body: () async throws -> [UInt8]) async throws {
         defer {
-            state.withLock { $0.handlers.running -= 1 }
+            state.withLock { _ = $0.handlers.running.remove(message.prefix) }
             watchers.tell()
         }
         // A handler that starts after the run's cancellation is no cleanup.
@@ -146,6 +149,28 @@ extension RunExecution {
         }
     }
 
+    /// Pauses the run if a new step may repeat one that this code has dropped from the handler of an earlier message.
+    func checkMovedFromHandler(_ step: RecordKey) throws {
+        let dropped = state.withLock { state -> RecordKey? in
+            if state.handlers.droppedSteps == nil {
+                let records = ["signal/", "update/"].flatMap(state.unclaimed.steps(startingWith:))
+                state.handlers.droppedSteps = Dictionary(grouping: records) { $0.key.inHandler?.name ?? "" }
+            }
+            // A loop over a set claims its records in any order.
+            guard state.handlers.droppedSteps?.isEmpty == false, !state.matcher.hasJumps else { return nil }
+            let own = step.key.inHandler
+            return state.handlers.droppedSteps?[own?.name ?? step.key.name.text[...]]?.first {
+                $0.key.inHandler?.message != own?.message && state.unclaimed.has($0)
+                    && !state.handlers.running.contains("\($0.key.inHandler?.message ?? "")/")
+            }
+        }
+        guard let dropped, recorded.begunAt(of: step.key) == nil else { return }
+        throw pause(
+            "this code starts step \(step.key), and has not called the recorded step \(dropped.key)",
+            remedy: "roll back, or guard the change with 'patched'",
+            accepting: "starts the call, which repeats that step's effect if it has only moved")
+    }
+
     /// Pauses the run if a replay fails in an update's handler that had got further.
     private func checkEnd(ofHandler prefix: String, after error: any Error) throws {
         let later = state.withLock { state in
@@ -164,7 +189,7 @@ extension RunExecution {
             }
             for wait in waits { fail(wait, HandlersStopped()) }
         }
-        let haveFinished: @Sendable () -> Bool = { [self] in state.withLock { $0.handlers.running == 0 } }
+        let haveFinished: @Sendable () -> Bool = { [self] in state.withLock { $0.handlers.running.isEmpty } }
         _ = try await condition("handlers", within: nil, isBuiltIn: true, holds: haveFinished) {
             haveFinished() ? true : nil
         }

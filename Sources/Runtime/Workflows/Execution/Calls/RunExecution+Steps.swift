@@ -13,6 +13,8 @@ package struct StepCall {
     /// Nil for a step that is tried once, whose error the body gets.
     package var policy: RetryPolicy?
     package var runs = StepRuns.atLeastOnce
+    /// The step stores its result under its idempotency key, so no other call may continue it, as in strict mode.
+    package var isTransactional = false
     /// Whether another step of the name may be running.
     package var mayOverlap = false
     /// The closure only waits for another thread, so it need not leave the run's executor.
@@ -91,7 +93,8 @@ extension RunExecution {
         let name = scope.name(call.keyedName)
         if !call.mayOverlap { try begin("step", name, counter: .steps) }
         defer { if !call.mayOverlap { finish("step", name) } }
-        let step = try stepKey(name, arguments: call.arguments, undo: call.undoPosition)
+        let step = try stepKey(
+            name, arguments: call.arguments, undo: call.undoPosition, isTransactional: call.isTransactional)
         let record = RecordKey(.step, step)
         var hasOutcome = false
         defer { if call.arguments != nil || call.undoCause != nil { close(record, hasOutcome: hasOutcome) } }
@@ -156,6 +159,7 @@ extension RunExecution {
         if traits.madeAt == nil, recorded.lastPlace != 0, !mayStart({ try checkPatches(continuing: step) }) {
             throw await hold(step)
         }
+        if recorded.messages != nil, !mayStart({ try checkMovedFromHandler(step) }) { throw await hold(step) }
         if hasFingerprint, state.withLock({ $0.matcher.noteStart(of: step) }) { try checkMatches() }
     }
 

@@ -25,6 +25,8 @@ struct CallMatcher {
         case pause(RecordKey)
         /// The record at the call's position has another fingerprint, in strict mode or after too many repairs.
         case differs(RecordKey)
+        /// The record at a transactional call's position is unfinished, and has another fingerprint.
+        case mayHaveCommitted(RecordKey)
         /// Another call has continued this call's unfinished step, and used its idempotency key.
         case usurped(RecordKey)
         /// Another call has taken this call's record, and new calls may have used its result.
@@ -309,12 +311,19 @@ struct CallMatcher {
 
 extension CallMatcher {
     /// Matches a step, a child's start or a signal to another run.
-    mutating func matchStep(_ call: UInt64, cursor: inout StepKey, at position: HistoryPosition) -> Decision {
+    mutating func matchStep(_ call: UInt64, cursor: inout StepKey, at position: HistoryPosition, isTransactional: Bool)
+        -> Decision
+    {
         let ordinal = ordinals[call]?.next ?? 0
         let fingerprint = expectedFingerprint(of: call, ordinal, cursor.name, at: position.ofWaits)
         let decision = hasRecords ? choose(call, fingerprint, cursor: cursor, at: position) : .take(cursor)
         guard case .take(let step, var marker, _) = decision else { return decision }
         let key = RecordKey(.step, step)
+        if isTransactional, let record = unclaimed[key], record.isUnfinished, record.time > baseline,
+            record.fingerprint != 0, record.fingerprint != fingerprint
+        {
+            return .mayHaveCommitted(key)
+        }
         if step.name == cursor.name {
             cursor.occurrence = max(cursor.occurrence, step.occurrence + 1)
         } else {

@@ -52,7 +52,9 @@ extension RunExecution {
     /// Returns the key of a step, a child's start or a signal. Call `close` when that call returns.
     /// - Parameter arguments: describe the call; nil for a closure.
     /// - Throws: `CancellationError` if the run is paused or replayed instead.
-    func stepKey(_ name: String, arguments: [UInt8]?, undo: UndoPosition? = nil) throws -> StepKey {
+    func stepKey(_ name: String, arguments: [UInt8]?, undo: UndoPosition? = nil, isTransactional: Bool = false) throws
+        -> StepKey
+    {
         let isUndo = undo != nil
         guard let arguments, usesFingerprints else {
             let stamp = isUndo && followsRelease4 ? undo?.stamp : nil
@@ -75,7 +77,7 @@ extension RunExecution {
         let swapped = masked == arguments ? nil : swappedAwakeable(in: arguments, of: name, call)
         var isByPosition = false
         let step = try match(name, .step) { matcher, cursor, position in
-            let decision = matcher.matchStep(call, cursor: &cursor, at: position)
+            let decision = matcher.matchStep(call, cursor: &cursor, at: position, isTransactional: isTransactional)
             if case .take(_, _, .byPosition) = decision { isByPosition = true }
             return decision
         }
@@ -237,6 +239,12 @@ extension RunExecution {
                 remedy: patch.map { "that record may belong to the patch '\($0)', so restore the previous code" }
                     ?? "roll back, or guard the change with 'patched'",
                 accepting: "gives the call that record, unless a later call matches it: this one then counts as added")
+        case .mayHaveCommitted(let record):
+            throw pause(
+                "the SQL step \(record.key) may have committed with other arguments than this code's call has",
+                remedy: "deploy code that makes the recorded call at this place, and sort any set that it loops over",
+                accepting:
+                    "gives this call the stored result of that one, which is right only if both are the same write")
         case .misused(let record):
             throw pause(
                 "another call has taken the recorded step \(record.key), which belongs to a later call, and new steps "

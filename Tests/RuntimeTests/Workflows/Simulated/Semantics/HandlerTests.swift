@@ -356,4 +356,41 @@ import Testing
         }
         #expect(world.effects == ["add 1", "add 2"])
     }
+
+    @Test("a step that moves to the handler of a later message pauses the run", arguments: [false, true])
+    func moved(isAccepted: Bool) async throws {
+        @Sendable func code(threshold: Int) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                let handler = MessageHandler.on(Self.add) {
+                    if $0 == threshold { try await world.step("bonus", context) }
+                }
+                try await context.withHandlers([handler]) { try await context.sleep(for: .days(1)) }
+            }
+            return [workflow]
+        }
+        try await play(code(threshold: 1)) { simulation in
+            try await simulation.signal("run", Self.add, 1)
+            await simulation.advance(by: .seconds(5))
+            try await deploy(code(threshold: 2), simulation)
+            try await simulation.signal("run", Self.add, 2)
+            try #require(try await simulation.status() == .paused)
+            if isAccepted { try await accept(simulation) } else { try await deploy(code(threshold: 1), simulation) }
+            #expect(try await simulation.status() == .running)
+        }
+        #expect(world.effects.count == (isAccepted ? 2 : 1))
+    }
+
+    @Test("a fork from the step of one handler warns of what it takes from another", arguments: [0, 20])
+    func fork(gap: Int) async throws {
+        try await play(account()) { simulation in
+            for seconds in [1, 5] {
+                try await simulation.signal("run", Self.add, seconds)
+                await simulation.advance(by: .seconds(gap))
+            }
+            await simulation.advance(by: .seconds(10))
+            try await simulation.node(1).fork("run", from: "signal/add[0]/add 1", id: "fork")
+            let warning = try await simulation.node(1).describe("fork").warnings?.first ?? ""
+            #expect(warning.hasPrefix("this fork lacks " + (gap == 0 ? "signal/add[1]/add 5#0" : "signal/add#1")))
+        }
+    }
 }
