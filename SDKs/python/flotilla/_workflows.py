@@ -26,6 +26,7 @@ from typing import (
 from . import _attempts, _defaults, _field_sets, _headers
 from . import _frames as frames
 from ._annotations import Annotation
+from ._argument_defaults import ArgumentDefaults
 from ._arguments import Arguments, needs_copies
 from ._codec import Codec
 from ._continuation import Continuation
@@ -134,6 +135,8 @@ class Workflow(Generic[In, Out]):
         if self._input is not None and self._input.name is not None:
             self._arguments.annotations[self._input.name] = self._input.annotation
         self._further = self._arguments.annotations.keys() - {self._input.name if self._input else None}
+        further = {name: each for name, each in self._arguments.annotations.items() if name in self._further}
+        self._further_defaults = ArgumentDefaults(function, further) if self._input and further else None
         self._output = Annotation(function, "return")
         for annotation in [self._input.annotation] if self._input else self._arguments.annotations.values():
             annotation.warn()
@@ -239,6 +242,9 @@ class Workflow(Generic[In, Out]):
             arguments = arguments if _defaults.is_same(default, value) else (value,)
         # The frame lives as long as the execution.
         del given
+        if self._further_defaults is not None:
+            arguments, keywords = await self._further_defaults.complete(execution, arguments)
+            return await self.function(*arguments, **keywords)
         return await self.function(*arguments)
 
     async def _fixed(self, execution: Execution, decode: Decoder, value: object, given: Any, payload: bytes) -> Any:

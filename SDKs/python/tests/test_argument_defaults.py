@@ -1,0 +1,110 @@
+"""The defaults of the parameters that a bare input leaves out."""
+
+import dataclasses
+import threading
+
+import pydantic
+import pytest
+
+import flotilla
+from support import until, until_waiting
+
+pytestmark = pytest.mark.flotilla
+
+go = flotilla.Signal("go", None)
+
+
+@dataclasses.dataclass
+class Options:
+    size: int
+
+
+@flotilla.step
+async def echo(value: int) -> int:
+    return value
+
+
+async def held(value: int) -> int:
+    await echo(value)
+    await go.receive()
+    return value
+
+
+async def test_every_kind_of_start_keeps_its_defaults_after_a_deploy(tmp_path) -> None:
+    def deploy(n: int) -> list[flotilla.Workflow]:
+        async def keyword(*, c: int = n) -> int:
+            return await held(c)
+
+        async def positional(a: str = "a", b=len, c=n, /) -> int:
+            return await held(c * b(a))
+
+        async def literal(a: str = "a", c: Options = Options(n), d=[n]) -> int:  # noqa: B006, B008
+            return await held(max(c.size, *d))
+
+        async def continued(a: str = "", c: int = n) -> int:
+            return await held(c) if a else await flotilla.continue_as_new("a")
+
+        async def parent() -> int:
+            await flotilla.start_child("keyword", id="child", when_parent_ends="abandon")
+            return await held(1)
+
+        return [flotilla.workflow(each, strict=True) for each in (keyword, positional, literal, continued, parent)]
+
+    async with flotilla.Node(first := deploy(1), data=tmp_path) as node:
+        await node.set_schedule("daily", first[0], every=86_400)
+        await node.control_schedule("daily", "trigger")
+        ids = [(await until(lambda: anext(node.list_runs(workflow="keyword"), None)))["id"]]
+        ids += [(await node.start(each)).id for each in first] + ["child"]
+        for id in ids:
+            await until_waiting(node.get_run(id))
+    async with flotilla.Node(deploy(2), data=tmp_path) as node:
+        runs = [*map(node.get_run, ids), await node.get_run("child").fork("echo"), await node.start("keyword")]
+        for run in runs:
+            await run.signal(go, None)
+        assert [await run.result(timeout=10) for run in runs] == [1] * 8 + [2]
+
+
+async def test_a_parameter_is_recorded_when_added_and_may_be_removed(tmp_path) -> None:
+    seen, passed = [], set()
+
+    async def has_resumed() -> bool:
+        return index in passed
+
+    async def body(c: int | None) -> None:
+        for index in range(4):
+            passed.add(await held(index))
+        seen.append(c)
+
+    async def plain(a: str) -> None:
+        await body(None)
+
+    async def added(a: str, b: str = "b", c: int = 1) -> None:
+        await body(c)
+
+    async def changed(a: str, c: int = 2) -> None:
+        await body(c)
+
+    for index, function in enumerate((plain, added, plain, changed)):
+        async with flotilla.Node([flotilla.workflow(function, name="f", strict=True)], data=tmp_path) as node:
+            run = await node.start("f", "a", id="open")
+            await run.signal(go, None)
+            await (until(has_resumed) if index < 3 else run.result(timeout=10))
+            assert (await run.describe())["input"] == "a"
+    assert seen == [1]
+
+
+async def test_shared_secret_and_unchanged_defaults_keep_their_identity(tmp_path) -> None:
+    def deploy(n: int) -> flotilla.Workflow:
+        log, lock, mark, key, same = [n], threading.Lock(), object(), pydantic.SecretStr(f"hidden{n}"), tuple("ab")
+        ids = list(map(id, (log, lock, mark, key, same)))
+
+        async def f(a: str, log: list[int] = log, lock=lock, mark=mark, key: pydantic.SecretStr = key, same=same):
+            await go.receive()
+            return list(map(id, (log, lock, mark, key, same))) == ids
+
+        return flotilla.workflow(f, strict=True)
+
+    async with flotilla.Node([deploy(1)], data=tmp_path) as node:
+        await until_waiting(await node.start("f", "a", id="open"))
+    async with flotilla.Node([deploy(2)], data=tmp_path) as node:
+        assert await (await node.start("f", "a", id="open", signal=(go, None))).result(timeout=10)
