@@ -112,6 +112,12 @@ func (c *Client) Describe(ctx context.Context, id string) (RunDescription, error
 	return get[RunDescription](ctx, c, runPath(id))
 }
 
+// Warnings returns what may have gone wrong in a run without stopping it, such as a step that a deploy has added.
+func (c *Client) Warnings(ctx context.Context, id string) ([]string, error) {
+	run, err := get[struct{ Warnings []string }](ctx, c, runPath(id))
+	return run.Warnings, err
+}
+
 func (c *Client) control(ctx context.Context, id, action, reason string) error {
 	body := object{}
 	setNonzero(body, "reason", reason)

@@ -352,3 +352,18 @@ func TestAHandlerThatFailsEarlierInAReplayIsAMismatch(t *testing.T) {
 	must(t, err)
 	fails(t, flotillatest.Replay(history, simple(code(errSoldOut))), flotillatest.ErrMismatch, "sold out")
 }
+
+func TestWarningsNameAHandlerThatTheReturnHasCutOff(t *testing.T) {
+	node, run := start(t, Config{}, func(w *Context) (None, error) {
+		hasBegun := false
+		if err := closing.Handle(w, func(w *Context, _ None) error { hasBegun = true; return forever(w) }); err != nil {
+			return none, err
+		}
+		return none, Condition(w, "begun", func() bool { return hasBegun })
+	})
+	must(t, closing.Send(limited(t), node, run.ID, none))
+	must(t, second(run.Result(limited(t))))
+	warnings, err := node.Warnings(limited(t), run.ID)
+	must(t, err)
+	equal(t, strings.Count(strings.Join(warnings, ""), "signal/closing#0"), 1)
+}

@@ -33,12 +33,15 @@ func collect(call, allowed string, given []Option) (options, error) {
 		if option == nil {
 			continue
 		}
-		if name := option.apply(o); !strings.Contains(", "+allowed+",", ", "+name+",") {
+		if name := option.apply(o); name != internalOption && !strings.Contains(", "+allowed+",", ", "+name+",") {
 			return options{}, newError(ErrInvalidInput, "%s does not take the option %s; it takes %s", call, name, allowed)
 		}
 	}
 	return *o, nil
 }
+
+// internalOption names an option that only this package sets.
+const internalOption = ""
 
 func (o *options) all() object {
 	if o.members == nil {

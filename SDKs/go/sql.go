@@ -36,7 +36,7 @@ func SQLStep[T any](
 	if err := checkSQLOptions(opts); err != nil {
 		return value, err
 	}
-	return Step(w, name, func(ctx context.Context) (T, error) { return transact(ctx, db, name, code) }, opts...)
+	return Step(w, name, func(ctx context.Context) (T, error) { return transact(ctx, db, name, code) }, transactional(opts)...)
 }
 
 // Do is SQLStep for code without a result.
@@ -44,7 +44,7 @@ func (db *Database) Do(w *Context, name string, code func(ctx context.Context, t
 	if err := checkSQLOptions(opts); err != nil {
 		return err
 	}
-	return Do(w, name, db.action(name, code), opts...)
+	return Do(w, name, db.action(name, code), transactional(opts)...)
 }
 
 // Undo is Saga.Undo for code that commits as in SQLStep.
@@ -57,6 +57,11 @@ func (db *Database) Undo(s *Saga, name string, code func(ctx context.Context, tx
 		return err
 	}
 	return s.Undo(name, db.action(name, code), opts...)
+}
+
+// transactional makes the engine record a step's start, so that changed code cannot pass over a commit.
+func transactional(opts []Option) []Option {
+	return append([]Option{member(internalOption, "transactional", true)}, opts...)
 }
 
 // checkSQLOptions refuses options that can prevent the attempt that finds the commit of a lost node.

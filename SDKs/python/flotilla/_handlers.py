@@ -31,6 +31,8 @@ class Handler:
     #: None for a signal.
     output: Codec | None = None
     validator: Callable[[Any], object] | None = None
+    #: Its messages are objects of arguments by name.
+    has_arguments: bool = False
     #: Its wait has got the run's cancellation.
     has_heard: bool = False
     context: contextvars.Context = field(default_factory=contextvars.copy_context)
@@ -117,6 +119,9 @@ class Handlers:
 
     async def _run(self, handler: Handler, payload: bytes) -> bytes:
         execution = self._execution
+        if handler.has_arguments and payload == b"null":
+            # Only an object gets its defaults recorded.
+            payload = b"{}"
         # The engine delivers no other message while it records the defaults of this one.
         value = await execution.decode(handler.decode, payload, handler.label)
         call = functools.partial(_result, handler, value)

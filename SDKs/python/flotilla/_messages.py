@@ -127,7 +127,7 @@ class Signal(_Message, Generic[Value]):
     @overload
     def handle(self, handler: Callable[[], R], /) -> Callable[[], R]: ...
     def handle(self, handler: Callable[..., R], /) -> Callable[..., R]:
-        """In a workflow: runs a function for each signal, until the workflow function ends. Its error fails the run."""
+        """In a workflow: runs a function for each signal, until the function or its saga ends. Its error fails the run."""
         register(Handler(self.name, self._decode, self._type, _caller(handler)))
         return handler
 
@@ -194,7 +194,8 @@ class Update(_Message, _Request, Generic[Value, Reply]):
             raise TypeError(f"the validator of update '{self.name}' cannot be async, because it must not wait")
         validate = None if validator is None else _caller(validator, self._arguments)
         function = _caller(handler, self._arguments)
-        register(Handler(self.name, self._decode, self._type, function, self._output, validate))
+        has_arguments = self._arguments is not None
+        register(Handler(self.name, self._decode, self._type, function, self._output, validate, has_arguments))
         return handler
 
     async def receive(self) -> UpdateRequest[Value, Reply]:

@@ -109,8 +109,8 @@ class SqlStep(Step[P, R]):
         for each in self, self.function, self._recorded:
             vars(each)["__signature__"] = signature
 
-    def _configure(self, key: object, retry: Retry | None, at_most_once: bool) -> None:
-        super()._configure(key, retry, at_most_once)
+    def _configure(self, key: object, retry: Retry | None, at_most_once: bool, **further: object) -> None:
+        super()._configure(key, retry, at_most_once, transactional=True, **further)
         # Only a further attempt can find the commit of a lost node.
         refusal = "SQL step {} cannot take {}, because it could commit and still fail; {}"
         if at_most_once:

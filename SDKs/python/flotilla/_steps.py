@@ -127,11 +127,13 @@ class Step(Generic[P, R]):
         self._hazards = Hazards()
         self._configure(None, retry, at_most_once)
 
-    def _configure(self, key: object, retry: Retry | None, at_most_once: bool) -> None:
+    def _configure(self, key: object, retry: Retry | None, at_most_once: bool, **further: object) -> None:
         if retry is not None and not isinstance(retry, Retry):
             raise TypeError(f"retry must be a flotilla.Retry, not {retry!r}")
         self._key, self._retry, self._at_most_once = key, retry, at_most_once
-        self._options = options(key=key, retry=retry._json() if retry else None, atMostOnce=at_most_once or None)
+        self._options = options(
+            key=key, retry=retry._json() if retry else None, atMostOnce=at_most_once or None, **further
+        )
 
     def _copy(self) -> Self:
         copy = object.__new__(type(self))

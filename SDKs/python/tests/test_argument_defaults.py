@@ -7,7 +7,7 @@ import pydantic
 import pytest
 
 import flotilla
-from support import until, until_waiting
+from support import node_with, redeploy, until, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -108,3 +108,26 @@ async def test_shared_secret_and_unchanged_defaults_keep_their_identity(tmp_path
         await until_waiting(await node.start("f", "a", id="open"))
     async with flotilla.Node([deploy(2)], data=tmp_path) as node:
         assert await (await node.start("f", "a", id="open", signal=(go, None))).result(timeout=10)
+
+
+async def test_an_update_without_an_input_keeps_its_default():
+    def declared(default):
+        def charge(cents: int = default) -> None: ...
+
+        return flotilla.Update.declare(charge)
+
+    updates = [declared(1)]
+
+    @flotilla.workflow
+    async def account() -> list[int]:
+        charges = []
+        updates[-1].handle(charges.append)
+        await go.receive()
+        return charges
+
+    async with node_with(account) as node:
+        run = await node.start(account)
+        await run.update("charge")
+        await redeploy(run, lambda: updates.append(declared(2)))
+        await run.signal(go, None)
+        assert await run.result() == [1]

@@ -565,3 +565,29 @@ def test_a_django_step_refuses_work_that_could_be_lost_or_repeated(tmp_path):
         assert re.match(pattern, line), done.stderr
     assert "invalid literal for int" in done.stderr
     assert (bank.cents, other.cents) == (4, 1)
+
+
+@only_postgres
+async def test_an_inserted_call_does_not_take_the_result_of_an_unrecorded_commit(bank, simulate):
+    payees = ["ann"]
+
+    @bank.step(retry=flotilla.Retry(attempts=2, delay=60, max_delay=60))
+    def pay(session, payee: str) -> str:
+        return f"{payee} {add(session)}"
+
+    @flotilla.workflow
+    async def payroll() -> list[str]:
+        return [await pay(payee) for payee in payees]
+
+    async with simulate([payroll]) as sim:
+        await sim.fail_step(pay, after_effect=True)
+        run = await sim.start(payroll)
+        await sim.advance(5)
+        await run.pause()
+        payees.insert(0, "fee")
+        await run.resume()
+        await sim.advance(120)
+        assert "may have committed with other arguments" in (await run.describe())["reason"]
+        payees.remove("fee")
+        await run.resume()
+        assert await run.result() == ["ann 1"]

@@ -91,7 +91,7 @@ public final class Database {
                 + "it commits only once without that option");
         Check.that(options.retry == null || options.retry.json.get("totalTimeout").isNull(),
                 "a SQL step cannot take totalTimeout, because it could commit and still fail; use attempts and attemptTimeout");
-        return options;
+        return options.transactional();
     }
 
     private StepAction action(String name, SqlAction code) {

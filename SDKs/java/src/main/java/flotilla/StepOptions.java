@@ -4,16 +4,18 @@ import java.util.Objects;
 
 /** The key, retry policy and guarantee of a step. Instances are immutable. */
 public final class StepOptions {
-    private static final StepOptions DEFAULTS = new StepOptions(null, null, false);
+    private static final StepOptions DEFAULTS = new StepOptions(null, null, false, false);
 
     final Retry retry;
     final boolean isAtMostOnce;
     final Object key;
+    private final boolean isTransactional;
 
-    private StepOptions(Object key, Retry retry, boolean isAtMostOnce) {
+    private StepOptions(Object key, Retry retry, boolean isAtMostOnce, boolean isTransactional) {
         this.key = key;
         this.retry = retry;
         this.isAtMostOnce = isAtMostOnce;
+        this.isTransactional = isTransactional;
     }
 
     /** Returns the options of a step that runs at least once and is not retried after an exception. */
@@ -26,17 +28,22 @@ public final class StepOptions {
      * a step that a deploy inserts before another of the same name.
      */
     public StepOptions key(Object value) {
-        return new StepOptions(Objects.requireNonNull(value, "key"), retry, isAtMostOnce);
+        return new StepOptions(Objects.requireNonNull(value, "key"), retry, isAtMostOnce, isTransactional);
     }
 
     /** Retries the step. Its last exception then arrives as a {@link StepFailedException}. */
     public StepOptions retry(Retry policy) {
-        return new StepOptions(key, Objects.requireNonNull(policy, "policy"), isAtMostOnce);
+        return new StepOptions(key, Objects.requireNonNull(policy, "policy"), isAtMostOnce, isTransactional);
     }
 
     /** Fails the step with {@code OUTCOME_UNKNOWN} if its node is lost, instead of running it again. */
     public StepOptions atMostOnce() {
-        return new StepOptions(key, retry, true);
+        return new StepOptions(key, retry, true, isTransactional);
+    }
+
+    /** Makes the engine record the step's start, so that changed code cannot pass over a commit. */
+    StepOptions transactional() {
+        return new StepOptions(key, retry, isAtMostOnce, true);
     }
 
     Frame frame(String name, Values values) {
@@ -50,6 +57,6 @@ public final class StepOptions {
 
     private Frame fill(Frame frame, Values values, String option, Object value) {
         return frame.options("key", key == null ? null : values.key(key), "retry", retry == null ? null : retry.json,
-                option, value);
+                "transactional", isTransactional ? true : null, option, value);
     }
 }
