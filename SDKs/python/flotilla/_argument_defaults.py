@@ -31,6 +31,8 @@ def _is_built_in_place(function: Callable[..., Any], parameter: inspect.Paramete
     positional = zip(reversed(args.posonlyargs + args.args), reversed(args.defaults), strict=False)
     pairs = [*positional, *zip(args.kwonlyargs, args.kw_defaults, strict=True)]
     written = next(default for each, default in pairs if each.arg == parameter.name)
+    if isinstance(parameter.default, str | bytes):
+        return isinstance(written, ast.Constant)
     if isinstance(written, ast.Call):
         return ast.unparse(written.func).rpartition(".")[2] == type(parameter.default).__name__
     return isinstance(written, _DISPLAYS)
@@ -50,7 +52,8 @@ class ArgumentDefaults:
                 parts = [part for _, part in walk(default)]
                 if any(hasattr(type(part), "get_secret_value") for part in parts):
                     continue
-                if not any(map(_is_mutable, parts)):
+                # A text from a variable or the environment may be a credential.
+                if not any(map(_is_mutable, parts)) and type(default) not in (str, bytes):
                     self._values[name] = default
                 elif _is_built_in_place(function, self._parameters[name]) and _snapshots.take(default):
                     # The copy keeps a change by a run from looking like a deploy.

@@ -127,7 +127,7 @@ class Signal(_Message, Generic[Value]):
     @overload
     def handle(self, handler: Callable[[], R], /) -> Callable[[], R]: ...
     def handle(self, handler: Callable[..., R], /) -> Callable[..., R]:
-        """In a workflow: runs a function for each signal, until the function or its saga ends. Its error fails the run."""
+        """In a workflow: runs a function for each signal, until the run or its saga ends. Its error fails the run."""
         register(Handler(self.name, self._decode, self._type, _caller(handler)))
         return handler
 

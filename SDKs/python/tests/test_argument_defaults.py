@@ -131,3 +131,19 @@ async def test_an_update_without_an_input_keeps_its_default():
         await redeploy(run, lambda: updates.append(declared(2)))
         await run.signal(go, None)
         assert await run.result() == [1]
+
+
+async def test_only_a_literal_text_is_recorded(tmp_path) -> None:
+    tokens = ["expired", "rotated"]
+
+    async def old(a: str, currency="EUR", token=tokens[0]) -> None:
+        await go.receive()
+
+    async def new(a: str, currency="USD", token=tokens[1]) -> list[str]:
+        await go.receive()
+        return [currency, token]
+
+    async with flotilla.Node([flotilla.workflow(old, name="f")], data=tmp_path) as node:
+        await until_waiting(await node.start("f", "a", id="open"))
+    async with flotilla.Node([flotilla.workflow(new, name="f")], data=tmp_path) as node:
+        assert await (await node.start("f", "a", id="open", signal=(go, None))).result(timeout=10) == ["EUR", "rotated"]
