@@ -13,10 +13,10 @@ extension Run {
             case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?, .idle?, .received?, .batch?, .shielded?,
                 .queued?,
                 .spared?, .recomputed?, .unwritten?, .cutOff?, .sentEarlier?, .uncollected?, .unhandled?, .ascending?,
-                .descending?, .uncancelled?, .preempted?, .shadowed?, .misordered?, .validated?, .unfinished?:
+                .descending?, .uncancelled?, .preempted?, .shadowed?, .misordered?, .validated?:
                 return
             case .added?, .bypassed?, .edited?, .shifted?, .drawn?, .ignoredMember?, .overtaken?, .overlapping?,
-                .postponed?:
+                .postponed?, .unfinished?:
                 if step.recordedAt >= moment { return }
             default: break
             }

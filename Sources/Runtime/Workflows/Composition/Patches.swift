@@ -42,9 +42,9 @@ extension RunExecution {
 
     /// Whether a step lacks a fingerprint. If an SDK describes all its steps, that one is from before version 0.3.0.
     package var hasUndescribedSteps: Bool {
-        var isFound = false
+        var isFound = state.withLock { $0.matcher.hasUndescribedArchive }
         recorded.steps.visit { key, step in
-            isFound = isFound || step.fingerprint == 0 && key.name.text.utf8.first != UInt8(ascii: "$")
+            isFound = isFound || step.fingerprint == 0 && key.isOfUser
         }
         return isFound
     }

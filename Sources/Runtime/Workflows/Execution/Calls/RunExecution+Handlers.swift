@@ -156,8 +156,7 @@ extension RunExecution {
                 let records = ["signal/", "update/"].flatMap(state.unclaimed.steps(startingWith:))
                 state.handlers.droppedSteps = Dictionary(grouping: records) { $0.key.inHandler?.name ?? "" }
             }
-            // A loop over a set claims its records in any order.
-            guard state.handlers.droppedSteps?.isEmpty == false, !state.matcher.hasJumps else { return nil }
+            guard state.handlers.droppedSteps?.isEmpty == false else { return nil }
             let own = step.key.inHandler
             return state.handlers.droppedSteps?[own?.name ?? step.key.name.text[...]]?.first {
                 $0.key.inHandler?.message != own?.message && state.unclaimed.has($0)

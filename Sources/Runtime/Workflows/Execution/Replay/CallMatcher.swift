@@ -64,6 +64,8 @@ struct CallMatcher {
     /// The time of each step name's latest record.
     private var latest: [ByteText: Int64] = [:]
     private(set) var markers: [ReplayMarker: Int64] = [:]
+    /// Whether an archived step of the user's lacks a fingerprint.
+    private(set) var hasUndescribedArchive = false
     let baseline: Int64
     /// A fork or a retry may redo the calls from this time to the baseline in another order.
     private let orderedUntil: Int64
@@ -153,6 +155,7 @@ struct CallMatcher {
     func knows(_ name: ByteText) -> Bool { latest[name] != nil }
 
     mutating func add(archived step: Run.Step, as key: StepKey) {
+        if step.fingerprint == 0, key.isOfUser { hasUndescribedArchive = true }
         add(
             RecordKey(.step, key),
             Record(
@@ -319,7 +322,8 @@ extension CallMatcher {
         let decision = hasRecords ? choose(call, fingerprint, cursor: cursor, at: position) : .take(cursor)
         guard case .take(let step, var marker, _) = decision else { return decision }
         let key = RecordKey(.step, step)
-        if isTransactional, let record = unclaimed[key], record.isUnfinished, record.time > baseline,
+        if isTransactional, let record = unclaimed[key], record.isUnfinished,
+            markers[ReplayMarker(mayHaveCommitted: step)] ?? .max > baseline,
             record.fingerprint != 0, record.fingerprint != fingerprint
         {
             return .mayHaveCommitted(key)
@@ -419,5 +423,12 @@ extension CallMatcher {
         }
         insertedCursors[first] = key.key.occurrence + 1
         return key.key
+    }
+}
+
+extension ReplayMarker {
+    /// The run was paused for this transactional step. An acceptance of another difference does not cover that.
+    init(mayHaveCommitted step: StepKey) {
+        self.init(.stale, RecordKey(.step, StepKey("committed \(step.name)", step.occurrence)))
     }
 }

@@ -240,6 +240,7 @@ extension RunExecution {
                     ?? "roll back, or guard the change with 'patched'",
                 accepting: "gives the call that record, unless a later call matches it: this one then counts as added")
         case .mayHaveCommitted(let record):
+            self.record(ReplayMarker(mayHaveCommitted: record.key), beforeStop: true)
             throw pause(
                 "the SQL step \(record.key) may have committed with other arguments than this code's call has",
                 remedy: "deploy code that makes the recorded call at this place, and sort any set that it loops over",

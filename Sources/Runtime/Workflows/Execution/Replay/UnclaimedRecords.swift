@@ -430,6 +430,8 @@ extension StepKey {
 
     var isPatchMarker: Bool { name.text.hasPrefix(Self.patchPrefix) }
 
+    var isOfUser: Bool { name.text.utf8.first != UInt8(ascii: "$") }
+
     var hasKey: Bool { name.text.utf8.last == UInt8(ascii: "]") }
 
     var isValue: Bool {
