@@ -29,7 +29,7 @@ type Database struct {
 // The code must not commit or roll back: it returns nil to commit, and an error to roll back. It is repeated after a
 // serialization failure or a deadlock.
 //
-// Options: Attempts, Key, and Retry without a TotalTimeout.
+// Options: Attempts, Key, and Retry without TotalTimeout and CancelWithRun.
 func SQLStep[T any](
 	w *Context, db *Database, name string, code func(ctx context.Context, tx *sql.Tx) (T, error), opts ...Option,
 ) (value T, err error) {
@@ -56,7 +56,7 @@ func (db *Database) Undo(s *Saga, name string, code func(ctx context.Context, tx
 		}
 		return err
 	}
-	return s.Undo(name, db.action(name, code), opts...)
+	return s.Undo(name, db.action(name, code), transactional(opts)...)
 }
 
 // transactional makes the engine record a step's start, so that changed code cannot pass over a commit.
@@ -72,6 +72,9 @@ func checkSQLOptions(opts []Option) error {
 		if option != nil && option.apply(&o) == "AtMostOnce" {
 			return newError(ErrInvalidInput, refusal, "AtMostOnce", "it commits only once without that option")
 		}
+	}
+	if o.cancelsWithRun {
+		return newError(ErrInvalidInput, refusal, "CancelWithRun", "use AttemptTimeout")
 	}
 	if o.group("retry")["totalTimeout"] != nil {
 		return newError(ErrInvalidInput, refusal, "TotalTimeout", "use Attempts and AttemptTimeout")

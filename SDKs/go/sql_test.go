@@ -264,6 +264,7 @@ func TestAnInterceptorCannotFailASQLStepThatHasCommitted(t *testing.T) {
 func TestOptionsThatCouldFailACommittedSQLStepAreRefused(t *testing.T) {
 	for name, option := range map[string]flotilla.Option{
 		"AtMostOnce": flotilla.AtMostOnce(), "TotalTimeout": flotilla.Retry{TotalTimeout: time.Hour},
+		"CancelWithRun": flotilla.Retry{CancelWithRun: true},
 	} {
 		fake := new(fakeBank)
 		db := fake.database(t)

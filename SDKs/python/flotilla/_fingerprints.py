@@ -80,6 +80,11 @@ class Describer:
         return description if len(description) <= _BYTES_MAX else hashlib.sha256(description).digest()
 
 
+def outline_of(function: functools.partial[Any]) -> str:
+    """Describes the bound arguments of a function."""
+    return ascii(_outline([*function.args, *function.keywords.values()], _BUDGET))
+
+
 @functools.cache
 def _module_name(name: str | None) -> str | None:
     """Returns the name that a module has when it is imported, even if it is the main program."""

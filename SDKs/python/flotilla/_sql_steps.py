@@ -9,14 +9,17 @@ import os
 import random
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple, ParamSpec, TypeVar
+from typing import Any, NamedTuple, ParamSpec, TypeVar, cast
 
 from . import _defaults, _failures, _field_sets
 from . import _frames as frames
 from ._attempts import Attempt, StepContext, current
 from ._decoding import convert, parse
 from ._encoding import log
+from ._execution import Execution
+from ._fingerprints import outline_of
 from ._sql_cancellation import Canceller
+from ._step_hazards import has_iterator
 from ._steps import Retry, Step
 from .errors import (
     FlotillaError,
@@ -117,6 +120,13 @@ class SqlStep(Step[P, R]):
             raise InvalidInput(refusal.format(self.name, "at_most_once", "it commits only once without that option"))
         if retry is not None and retry.total_timeout is not None:
             raise InvalidInput(refusal.format(self.name, "total_timeout", "use attempts and attempt_timeout"))
+        if retry is not None and retry.cancel_with_run:
+            raise InvalidInput(refusal.format(self.name, "cancel_with_run", "use attempt_timeout"))
+
+    def _check_arguments(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        if has_iterator(args, kwargs):
+            raise InvalidInput(f"SQL step {self.name} cannot repeat its transaction with an iterator; pass a list")
+        super()._check_arguments(execution, args, kwargs)
 
     def _bind(self, *args: Any, **kwargs: Any) -> None:
         recorded = self._copy()
@@ -179,6 +189,7 @@ class _SqlAttempt:
         if stored and stored != claim:
             self._attempt.is_settling = True
             return self._restore(stored)
+        self._check_unchanged()
         result = transaction.call()
         try:
             transaction.check()
@@ -193,6 +204,18 @@ class _SqlAttempt:
             raise WrongState(ENDED_BY_STEP)
         self._set_settling(True)
         return result, payload, flags
+
+    def _check_unchanged(self) -> None:
+        """Refuses to repeat a transaction with changed arguments, because a rollback does not restore those."""
+        invocation = self._attempt.invocation
+        # The attempts of a call share this object.
+        call = cast(functools.partial[Any], invocation.function)
+        if vars(call).setdefault("first_outline", outline := outline_of(call)) != outline:
+            self._is_permanent = True
+            raise WrongState(
+                f"an argument of SQL step {invocation.name} has changed since a transaction that was rolled back; "
+                "change only a copy"
+            )
 
     def _check_decoding(self, payload: bytes) -> None:
         """Refuses a result that would pause the run after the commit."""

@@ -1,12 +1,17 @@
-"""Warns of two ways to call a step that a replay cannot reproduce. Only the first calls of each step are checked."""
+"""Warns of calls of a step that a replay or a retry cannot reproduce. Only its first calls are checked."""
 
 import contextlib
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from ._encoding import warn
 
 _CALLS_MAX = 100
+
+
+def has_iterator(args: tuple[object, ...], kwargs: dict[str, object]) -> bool:
+    """Whether a call has an argument that one attempt can use up."""
+    return any(issubclass(type(each), Iterator) for each in (*args, *kwargs.values()))
 
 
 class Hazards:
@@ -38,6 +43,11 @@ class Hazards:
                 f"an argument of step '{name}' has changed while it ran; a replay lacks what a step changes, so return "
                 "the new value instead"
             )
+
+    def check_repeatable(self, name: str, args: tuple[object, ...], kwargs: dict[str, object]) -> None:
+        """Checks a call that may get several attempts."""
+        if self.calls_left > 0 and has_iterator(args, kwargs):
+            self._report(f"step '{name}' takes an iterator, so a retry gets only what is left of it; pass a list")
 
     def _report(self, text: str) -> None:
         self.calls_left = 0

@@ -255,6 +255,9 @@ class Step(Generic[P, R]):
         result: Codec | None = None,
     ) -> None:
         """Keeps the arguments of a call for its attempts."""
+        # An undo step has no result, and is retried by default.
+        if self._retry is not None or result is None:
+            self._hazards.check_repeatable(self.name, args, kwargs)
         function = functools.partial(self.function, *args, **kwargs)
         context = contextvars.copy_context()
         execution.invocations[number] = Invocation(

@@ -193,7 +193,7 @@ class Workflow(Generic[In, Out]):
 
     def _ambiguity(self) -> str:
         return (
-            f"unless its parameters are keyword-only, {self.name} takes an object of arguments for its first one, "
+            f"unless all its parameters are keyword-only, {self.name} takes an object of arguments for its first one, "
             "whose annotation allows that"
         )
 

@@ -506,6 +506,8 @@ def test_options_that_could_fail_a_committed_step_are_refused():
         declare()(add).options(retry=limited)
     with pytest.raises(flotilla.InvalidInput, match="at_most_once"):
         declare()(add).options(at_most_once=True)
+    with pytest.raises(flotilla.InvalidInput, match="cancel_with_run"):
+        declare(retry=flotilla.Retry(2, cancel_with_run=True))(add)
 
 
 def test_a_django_step_refuses_work_that_could_be_lost_or_repeated(tmp_path):
@@ -591,3 +593,16 @@ async def test_an_inserted_call_does_not_take_the_result_of_an_unrecorded_commit
         payees.remove("fee")
         await run.resume()
         assert await run.result() == ["ann 1"]
+
+
+@only_postgres
+@pytest.mark.parametrize(("kind", "message"), [(iter, "pass a list"), (list, "has changed since")])
+async def test_a_transaction_is_not_repeated_with_an_argument_that_it_has_used_up(bank, kind, message):
+    @bank.step()
+    def pay(session, rows) -> None:
+        for _ in rows:
+            if kind is list:
+                rows.clear()
+            session.execute(text("DO $$ BEGIN RAISE serialization_failure; END $$"))
+
+    assert message in await result_of(calling(pay, kind([1])))

@@ -431,3 +431,16 @@ def test_decimal_settings_that_steps_do_not_get_are_logged_once(caplog, settings
         with decimal.localcontext(**settings), flotilla.BlockingNode([pricing], memory=True):
             pass
     assert caplog.text.count("decimal.DefaultContext") == len(settings)
+
+
+async def test_a_step_with_retries_warns_of_an_iterator_among_its_arguments(caplog) -> None:
+    @flotilla.step(retry=flotilla.Retry(attempts=2))
+    async def total(numbers) -> int:
+        return sum(numbers)
+
+    @flotilla.workflow
+    async def summing() -> int:
+        return await total(iter([1, 2]))
+
+    assert await result_of(summing) == 3
+    assert "step 'total' takes an iterator" in caplog.text

@@ -9,7 +9,7 @@ import javax.sql.DataSource;
  * returns its result from the table {@code flotilla_steps}, which is created if it is missing. Instances are immutable.
  *
  * <p>The code of a step returns to commit, and throws to roll back. It is repeated after a serialization failure or a
- * deadlock. {@link StepOptions#atMostOnce} and {@link Retry#totalTimeout} are refused.
+ * deadlock. {@link StepOptions#atMostOnce}, {@link Retry#totalTimeout} and {@link Retry#cancelWithRun} are refused.
  */
 public final class Database {
     /**
@@ -67,7 +67,7 @@ public final class Database {
 
     /** Runs a transaction as a step without a result. */
     public void step(WorkflowContext w, String name, SqlAction code) {
-        w.step(name, action(name, code));
+        step(w, name, StepOptions.defaults(), code);
     }
 
     /** Runs a transaction as a step with options and without a result. */
@@ -77,7 +77,7 @@ public final class Database {
 
     /** Registers a transaction as an undo step. */
     public void undo(Compensation saga, String name, SqlAction code) {
-        saga.undo(name, action(name, code));
+        undo(saga, name, StepOptions.defaults(), code);
     }
 
     /** Registers a transaction as an undo step with options. */
@@ -91,6 +91,8 @@ public final class Database {
                 + "it commits only once without that option");
         Check.that(options.retry == null || options.retry.json.get("totalTimeout").isNull(),
                 "a SQL step cannot take totalTimeout, because it could commit and still fail; use attempts and attemptTimeout");
+        Check.that(options.retry == null || !options.retry.json.get("cancelWithRun").isTrue(),
+                "a SQL step cannot take cancelWithRun, because it could commit and still fail; use attemptTimeout");
         return options.transactional();
     }
 

@@ -157,7 +157,8 @@ class DatabaseTest {
     @Test
     void optionsThatCouldFailACommittedStepAreRefused() throws SQLException {
         Database.SqlAction add = (connection, step) -> sql(connection, ADD);
-        for (var options : List.of(ONCE.atMostOnce(), ONCE.retry(Retry.forever().totalTimeout(Duration.ofHours(1))))) {
+        for (var options : List.of(ONCE.atMostOnce(), ONCE.retry(Retry.forever().totalTimeout(Duration.ofHours(1))),
+                ONCE.retry(Retry.forever().cancelWithRun()))) {
             var workflow = Fixtures.workflow("order", w -> w.compensating(saga -> {
                 assertThrows(FlotillaException.class, () -> bank.step(w, "pay", options, add));
                 assertThrows(FlotillaException.class, () -> bank.step(w, "pay", Integer.class, options, (c, step) -> 1));
