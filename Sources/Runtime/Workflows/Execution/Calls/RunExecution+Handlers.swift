@@ -103,7 +103,7 @@ extension RunExecution {
             if recorded.messages?.messages[message.key]?.reply == nil {
                 try checkEnd(ofHandler: message.prefix, after: error)
             }
-            state.withLock { $0.failures.noteRejection(error, byHandler: message.prefix) }
+            state.withLock { $0.failures.noteRejection(byHandler: message.prefix) }
             answer = .failure(WorkflowFailure(withCauseOf: error).mappingCause(environment.codec.encode))
         }
         if message.box.kind == .update { try await reply(to: message.key, answer) }

@@ -25,6 +25,7 @@ struct FailureTrail {
     private var cancelled: [(order: Int, redo: RetryPlan, timeout: StepKey?)] = []
     private var expiredTimers: Set<StepKey> = []
     private var compensations: [(order: Int, firstStep: CompensationScope.FirstStep?)] = []
+    private var rejectingHandlers: [String] = []
     private var clock = 0
 
     mutating func tick() -> Int {
@@ -34,15 +35,9 @@ struct FailureTrail {
 
     mutating func noteCall() { isLastUnanswered = false }
 
-    /// The sender of an update has got the error as its answer, so no retry redoes the calls of its handler.
-    mutating func noteRejection(_ error: any Error, byHandler prefix: String) {
-        func isOwn(_ call: StepKey) -> Bool { call.name.text.utf8.contains(prefix.utf8) }
-        if let index = index(of: error) {
-            entries[index].redo.steps.removeAll(where: isOwn)
-            entries[index].redo.interruptedSteps.removeAll(where: isOwn)
-            entries[index].redo.timers.removeAll(where: isOwn)
-            entries[index].redo.children.removeAll { isOwn($0.key) }
-        }
+    /// The sender of an update has got an error as its answer, so no retry redoes the calls of its handler.
+    mutating func noteRejection(byHandler prefix: String) {
+        rejectingHandlers.append(prefix)
         isLastUnanswered = false
     }
 
@@ -92,6 +87,18 @@ struct FailureTrail {
 
     /// Returns what a retry does after the body has thrown `error`.
     func plan(after error: any Error) -> RetryPlan {
+        func isRejected(_ call: StepKey) -> Bool {
+            rejectingHandlers.contains { call.name.text.utf8.contains($0.utf8) }
+        }
+        var plan = planOfAllBranches(after: error)
+        plan.steps.removeAll(where: isRejected)
+        plan.interruptedSteps.removeAll(where: isRejected)
+        plan.timers.removeAll(where: isRejected)
+        plan.children.removeAll { isRejected($0.key) }
+        return plan
+    }
+
+    private func planOfAllBranches(after error: any Error) -> RetryPlan {
         let index = mutated(.retriesHandledFailure) ? entries.indices.last : index(of: error)
         let cause = index.map { entries[$0] }
         if let cause, cause.isOfUndo { return cause.redo }

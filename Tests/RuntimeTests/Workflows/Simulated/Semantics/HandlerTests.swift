@@ -393,4 +393,25 @@ import Testing
             #expect(warning.hasPrefix("this fork lacks " + (gap == 0 ? "signal/add[1]/add 5#0" : "signal/add#1")))
         }
     }
+
+    @Test("a retry does not carry out an update that was rejected while the run was failing")
+    func lateRejection() async throws {
+        let code = Semantics.workflow { context in
+            let handler = MessageHandler.on(Self.withdraw) { amount in
+                do { try await world.step("pay", context, seconds: 9) } catch { throw Semantics.Declined() }
+                return amount
+            }
+            try await context.withHandlers([handler]) {
+                try await world.step("ship", context, seconds: 5, failures: 1)
+                try await context.waitForHandlers()
+            }
+        }
+        try await play([code]) { simulation in
+            #expect(try await withdraw(1, simulation.node(1)) == "rejected 51")
+            #expect(try await simulation.status() == .failed)
+            try await simulation.control("run", .retry)
+            #expect(try await simulation.status(after: 30) == .completed)
+        }
+        #expect(world.effects == ["ship failed", "ship"])
+    }
 }
