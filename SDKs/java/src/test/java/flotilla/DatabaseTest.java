@@ -155,6 +155,21 @@ class DatabaseTest {
     }
 
     @Test
+    void theStartOfAStepIsRecordedBeforeItsTransaction() {
+        var run = new CompletableFuture<Run<String>>();
+        var history = new CompletableFuture<String>();
+        var workflow = Fixtures.workflow("order", w -> {
+            bank.step(w, "pay", (connection, step) -> history.complete(get(get(run).history()).toString()));
+            return "paid";
+        });
+        try (Node node = Fixtures.node(workflow).open()) {
+            run.complete(Fixtures.start(node, workflow));
+            assertEquals("paid", get(get(run).result()));
+            assertContains("startedCalls", get(history));
+        }
+    }
+
+    @Test
     void optionsThatCouldFailACommittedStepAreRefused() throws SQLException {
         Database.SqlAction add = (connection, step) -> sql(connection, ADD);
         for (var options : List.of(ONCE.atMostOnce(), ONCE.retry(Retry.forever().totalTimeout(Duration.ofHours(1))),
