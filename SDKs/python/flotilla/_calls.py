@@ -25,6 +25,8 @@ class Call(asyncio.Future[None]):
     name = b""
     payload = b""
     is_cancellable = True
+    #: The call ends only after the running handlers, so it cannot wake them.
+    awaits_handlers = False
     #: The name that the call was made with.
     label = ""
     #: Checks messages before the call receives them.

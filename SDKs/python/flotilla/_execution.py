@@ -181,7 +181,8 @@ class Execution(WorkflowLoop):
 
     def _cancel_blocked_task(self) -> bool:
         """Gives the run's cancellation to a task that waits for a queue, a lock or an event, if nothing can wake it."""
-        if self._is_silent or any(call.may_wake_task for call in self.calls.values()):
+        stuck = self._waits_for_handlers()
+        if self._is_silent or any(call.may_wake_task and call.number not in stuck for call in self.calls.values()):
             return False
         # Youngest first, because older tasks usually wait for younger ones.
         for branch in reversed(self.branches.values()):
@@ -193,12 +194,22 @@ class Execution(WorkflowLoop):
                 return True
         return False
 
+    def _waits_for_handlers(self) -> set[int]:
+        """Returns the calls of cleanup that waits for a running handler, and those of the shields around it."""
+        numbers: set[int] = set()
+        if self.handlers is not None and self.handlers.is_busy:
+            for call in self.calls.values():
+                if isinstance(call, Call) and call.awaits_handlers and (call.branch.has_heard or call.branch.caller):
+                    numbers |= {call.number, call.branch.scope.number}
+        return numbers
+
     def _cancel_blocked_cleanup(self) -> bool:
         """Cancels the tasks that nothing can wake after a handler's failure. Returns false for a busy loop."""
         for _ in range(_BLOCKED_WAITS_MAX * len(self.branches) + 1):
             if self._is_silent or self.is_held or (self.handlers is not None and self.handlers.waits):
                 return True
-            if not all(map(self._waits_only_for_tasks, self.calls.values())):
+            stuck = self._waits_for_handlers()
+            if not all(call.number in stuck or self._waits_only_for_tasks(call) for call in self.calls.values()):
                 return True
             blocked = [branch for branch in reversed(self.branches.values()) if branch.is_blocked]
             if not blocked:

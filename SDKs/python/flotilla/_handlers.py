@@ -73,6 +73,10 @@ class Handlers:
         #: The error of a signal's handler, which fails the run.
         self.failure: BaseException | None = None
 
+    @property
+    def is_busy(self) -> bool:
+        return bool(self._running)
+
     def add(self, handler: Handler) -> None:
         if handler.label in self._by_label:
             raise DuplicateStep(f"{handler.label} has a handler already")
@@ -213,4 +217,6 @@ async def wait_for_handlers(*, stop: bool = False) -> None:
     With `stop`, this execution starts no further handler. After `continue_as_new`, the next one gets their messages.
     After a return, those are lost.
     """
-    await required("wait_for_handlers").call(frames.AWAIT_HANDLERS, "", options(stop=stop)).reply()
+    call = required("wait_for_handlers").call(frames.AWAIT_HANDLERS, "", options(stop=stop))
+    call.awaits_handlers = True
+    await call.reply()

@@ -217,6 +217,10 @@ class Workflow(Generic[In, Out]):
             value = convert(decode, given)
         except ValueError as error:
             raise UndecodableInput(f"the arguments of {self.name} do not decode: {error}") from None
+        if unknown := sorted((given or {}).keys() - self._arguments.annotations.keys()):
+            # Released functions without an input have ignored any object.
+            report = execution.doubt if self._input is None or self._input.name else execution.suspect
+            report(f"the function has no parameter {unknown[0]!r}, which the run was started with")
         execution.compare("input", "", payload, value)
         return _field_sets.restored(await self._fixed(execution, decode, value, given, payload), sent)
 

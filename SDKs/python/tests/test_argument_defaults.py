@@ -7,7 +7,7 @@ import pydantic
 import pytest
 
 import flotilla
-from support import node_with, redeploy, until, until_waiting
+from support import node_with, redeploy, until, until_paused, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -147,3 +147,17 @@ async def test_only_a_literal_text_is_recorded(tmp_path) -> None:
         await until_waiting(await node.start("f", "a", id="open"))
     async with flotilla.Node([flotilla.workflow(new, name="f")], data=tmp_path) as node:
         assert await (await node.start("f", "a", id="open", signal=(go, None))).result(timeout=10) == ["EUR", "rotated"]
+
+
+async def test_an_argument_that_the_code_lacks_pauses_the_run_until_it_is_accepted() -> None:
+    @flotilla.workflow
+    async def pay(payee: str, cents: int) -> int:
+        return await held(cents)
+
+    async with node_with(pay) as node:
+        run = await node.start("pay", {"payee": "ann", "cents": 5, "is_dry": True})
+        assert "has no parameter 'is_dry'" in await until_paused(run)
+        await run.resume(accept=True)
+        await redeploy(run)
+        await run.signal(go, None)
+        assert await run.result() == 5

@@ -155,3 +155,21 @@ async def test_a_handler_from_outside_a_saga_cannot_register_its_undo_steps(simu
     async with simulate([cart], nodes=1) as sim:
         with pytest.raises(flotilla.Rejected, match="register the handler inside"):
             await (await sim.start(cart)).update(add, "a")
+
+
+@pytest.mark.parametrize("is_shielded", [False, True])
+async def test_a_wait_for_handlers_does_not_keep_the_cancellation_from_a_blocked_one(simulate, is_shielded) -> None:
+    @flotilla.workflow
+    async def order() -> None:
+        close.handle(asyncio.Event().wait)
+        try:
+            await fail.receive()
+        finally:
+            await (flotilla.shield(flotilla.wait_for_handlers()) if is_shielded else flotilla.wait_for_handlers())
+
+    async with simulate([order]) as sim:
+        run = await sim.start(order, signal=(close, None))
+        await sim.advance(5)
+        await run.cancel()
+        await sim.advance(60)
+        assert (await run.describe())["status"] == "cancelled"
