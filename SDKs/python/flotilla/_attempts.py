@@ -44,6 +44,7 @@ class Invocation(NamedTuple):
     #: Nothing reads the result of an undo step.
     result: Codec | None
     at_most_once: bool
+    is_transactional: bool = False
 
 
 class Attempt(Work):
@@ -57,6 +58,7 @@ class Attempt(Work):
     committed: tuple[object, bytes, int] | None = None
     #: It is called on the loop, so it must not block.
     on_abort: Callable[[], None] | None = None
+    _restarts = 0
     _is_beating = False
     _next_beat: bytes | None = None
     _held_answer: bytes | None = None
@@ -74,6 +76,8 @@ class Attempt(Work):
         self.invocation = execution.invocations[call]
         self.flags = flags
         self.may_be_duplicate = bool(flags & frames.MAY_BE_DUPLICATE)
+        #: A transaction may have committed, and its table has not answered yet.
+        self.is_in_doubt = self.may_be_duplicate and self.invocation.is_transactional
         self.key = key
         self.facts = facts
         self.progress = progress
@@ -136,6 +140,8 @@ class Attempt(Work):
             name, run = self.invocation.name, self.execution.info.id
             log.error("step %s (%s) has committed, so it succeeds despite a later error", name, run, exc_info=problem)
             return super().succeed(self.committed[0])
+        if self._needs_table():
+            return self._restart_later(problem)
         if not self.is_answered and not isinstance(problem, asyncio.CancelledError):
             name, retry, number = self.invocation.name, self.invocation.retry, parse(self.facts)["attempt"]
             log.warning("attempt %d of step %s (%s) has failed", number, name, self.execution.info.id, exc_info=problem)
@@ -153,6 +159,33 @@ class Attempt(Work):
                 self._choose_delay(_failures.decisive(problem))
         return super().fail(problem, is_permanent)
 
+    def _needs_table(self) -> bool:
+        """Whether a failure could be recorded for a step that has committed."""
+        is_open = self.is_in_doubt and not self.is_answered and self.host.failure is None
+        return is_open and self.host.has_execution(self.execution.number)
+
+    def _restart_later(self, problem: BaseException) -> None:
+        """Repeats the interceptors too, because they may choose the database."""
+
+        def restart() -> None:
+            if not self._needs_table():
+                return self.fail(problem)
+            if self._is_queued:
+                self.set_queued(False)
+            self._has_started = self._is_interrupted = False
+            return self.host.exit_hold.admit(self)
+
+        if not self.decline(has_started=True):
+            if self._restarts % 60 == 0:
+                log.warning("step %s may have committed, and cannot ask its table", self.key.decode(), exc_info=problem)
+            self._restarts += 1
+            self.host.loop.call_later(0.002 * 2 ** min(self._restarts, 9), restart)
+
+    def recall(self) -> None:
+        # The library does not know of a doubt that this attempt's own commit has left.
+        if not self._restarts:
+            super().recall()
+
     def _choose_delay(self, problem: BaseException) -> None:
         if (retry := self.invocation.retry) is not None and retry.retry_after is not None:
             try:
@@ -161,12 +194,15 @@ class Attempt(Work):
                 log.exception("retry_after of step %s has failed, so the usual backoff applies", self.invocation.name)
 
     def abort(self, may_abandon: bool) -> None:
-        if self._task is not None and not self.is_aborted:
+        # The flag precedes the look at the doubt, which the attempt's thread may end at any time.
+        was_aborted, self.is_aborted = self.is_aborted, True
+        if self._task is None and self._needs_table():
+            return
+        if self._task is not None and not was_aborted:
             _watch_cancellations()
             self.unstopped, self._threads_deadline = [], self.host.loop.time() + _THREAD_SECONDS
         if may_abandon:
             self._threads_deadline = 0.0
-        was_aborted = self.is_aborted
         super().abort(may_abandon)
         if not was_aborted and (on_abort := self.on_abort):
             on_abort()

@@ -109,13 +109,14 @@ class Compensation:
             raise WrongState(_UNDO_OUTSIDE)
         if handler is not None and not handler.contains(saga) and not saga.contains(handler):
             raise WrongState("the saga would not wait for this handler; register the handler inside its block")
+        kept = step._kept(args, kwargs)
         number = execution.last_number = execution.last_number + 1
-        step._check_arguments(execution, args, kwargs)
-        description = step._describer.describe(args, kwargs)
+        step._check_arguments(execution, *kept)
+        description = step._describer.describe(*kept)
         execution.post(
             frames.UNDO, number, self._scope.number, name=step.name, options=step._options, payload=description
         )
-        step._bind(execution, number, args, kwargs)
+        step._bind(execution, number, *kept)
         self._undos.append(number)
 
 

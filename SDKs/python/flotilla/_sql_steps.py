@@ -5,6 +5,7 @@ import contextlib
 import functools
 import hashlib
 import inspect
+import io
 import os
 import random
 import time
@@ -16,10 +17,8 @@ from . import _frames as frames
 from ._attempts import Attempt, StepContext, current
 from ._decoding import convert, parse
 from ._encoding import log
-from ._execution import Execution
 from ._fingerprints import outline_of
 from ._sql_cancellation import Canceller
-from ._step_hazards import has_iterator
 from ._steps import Retry, Step
 from .errors import (
     FlotillaError,
@@ -87,8 +86,24 @@ class Transaction(NamedTuple):
 Begin = Callable[[], contextlib.AbstractContextManager[Transaction]]
 
 
+class _Items(list[Any]):
+    """The items of an argument that was an iterator."""
+
+
+def call_afresh(function: Callable[..., R], /, *args: Any, **kwargs: Any) -> R:
+    """Calls a step's function with new iterators, because a rollback does not rewind them."""
+    args, kwargs = _mapped(lambda each: iter(each) if type(each) is _Items else each, args, kwargs)
+    return function(*args, **kwargs)
+
+
+def _mapped(change: Callable[[Any], Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Any, Any]:
+    return tuple(map(change, args)), {name: change(each) for name, each in kwargs.items()}
+
+
 class SqlStep(Step[P, R]):
     """A step that uses its idempotency key only if a workflow calls it."""
+
+    _is_transactional = True
 
     def __init__(
         self,
@@ -123,10 +138,13 @@ class SqlStep(Step[P, R]):
         if retry is not None and retry.cancel_with_run:
             raise InvalidInput(refusal.format(self.name, "cancel_with_run", "use attempt_timeout"))
 
-    def _check_arguments(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-        if has_iterator(args, kwargs):
-            raise InvalidInput(f"SQL step {self.name} cannot repeat its transaction with an iterator; pass a list")
-        super()._check_arguments(execution, args, kwargs)
+    def _kept(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Any, Any]:
+        def keep(each: Any) -> Any:
+            if issubclass(type(each), io.IOBase):
+                raise InvalidInput(f"SQL step {self.name} cannot repeat its transaction with a file; pass its content")
+            return _Items(each) if issubclass(type(each), Iterator) else each
+
+        return _mapped(keep, args, kwargs)
 
     def _bind(self, *args: Any, **kwargs: Any) -> None:
         recorded = self._copy()
@@ -189,8 +207,7 @@ class _SqlAttempt:
         if stored and stored != claim:
             self._attempt.is_settling = True
             return self._restore(stored)
-        self._check_unchanged()
-        result = transaction.call()
+        result = self._call(transaction)
         try:
             transaction.check()
             payload, flags = self._attempt.encode(result)
@@ -205,17 +222,23 @@ class _SqlAttempt:
         self._set_settling(True)
         return result, payload, flags
 
-    def _check_unchanged(self) -> None:
+    def _call(self, transaction: Transaction) -> Any:
         """Refuses to repeat a transaction with changed arguments, because a rollback does not restore those."""
         invocation = self._attempt.invocation
         # The attempts of a call share this object.
         call = cast(functools.partial[Any], invocation.function)
-        if vars(call).setdefault("first_outline", outline := outline_of(call)) != outline:
+        if vars(call).get("has_changed"):
             self._is_permanent = True
             raise WrongState(
-                f"an argument of SQL step {invocation.name} has changed since a transaction that was rolled back; "
+                f"an argument of SQL step {invocation.name} has changed during a transaction that was rolled back; "
                 "change only a copy"
             )
+        before = outline_of(call)
+        try:
+            return transaction.call()
+        finally:
+            if outline_of(call) != before:
+                vars(call)["has_changed"] = True
 
     def _check_decoding(self, payload: bytes) -> None:
         """Refuses a result that would pause the run after the commit."""
@@ -228,12 +251,14 @@ class _SqlAttempt:
     def _settle(self) -> bytes | None:
         """Waits until the database tells what has committed. Earlier owners cannot commit afterwards."""
         attempt, failures = self._attempt, 0
-        attempt.is_settling = True
+        attempt.is_settling = attempt.is_in_doubt = attempt.may_be_duplicate = True
         while True:
             try:
                 if failures:
                     self._sleep(_backoff(failures))
-                return self._with_row(None, lambda transaction, stored, claim: stored)
+                stored = self._with_row(None, lambda transaction, stored, claim: stored)
+                attempt.is_in_doubt = False
+                return stored
             except (Exception, asyncio.CancelledError) as error:
                 is_loop_ending = isinstance(error, asyncio.CancelledError) and not attempt.is_aborted
                 is_over = attempt.is_answered or not attempt.host.has_execution(attempt.execution.number)
@@ -263,6 +288,7 @@ class _SqlAttempt:
                     [(token, stored)] = transaction.execute(_READ, self._row).fetchall()
                     stored = None if stored is None else bytes(stored)
                     if stored == claim and token > self._row["token"]:
+                        self._attempt.is_in_doubt = False
                         raise WrongState("a later owner of the run has taken this step over")
                     return use(transaction, stored, claim)
             except Exception as error:

@@ -9,7 +9,7 @@ from ._encoding import warn
 _CALLS_MAX = 100
 
 
-def has_iterator(args: tuple[object, ...], kwargs: dict[str, object]) -> bool:
+def _has_iterator(args: tuple[object, ...], kwargs: dict[str, object]) -> bool:
     """Whether a call has an argument that one attempt can use up."""
     return any(issubclass(type(each), Iterator) for each in (*args, *kwargs.values()))
 
@@ -46,7 +46,7 @@ class Hazards:
 
     def check_repeatable(self, name: str, args: tuple[object, ...], kwargs: dict[str, object]) -> None:
         """Checks a call that may get several attempts."""
-        if self.calls_left > 0 and has_iterator(args, kwargs):
+        if self.calls_left > 0 and _has_iterator(args, kwargs):
             self._report(f"step '{name}' takes an iterator, so a retry gets only what is left of it; pass a list")
 
     def _report(self, text: str) -> None:

@@ -102,6 +102,8 @@ class Step(Generic[P, R]):
     Anywhere else it is a plain call. Async code always awaits it. Synchronous code gets the result of a `def` step.
     """
 
+    _is_transactional = False
+
     def __init__(self, function: Callable[..., Any], name: str | None, retry: Retry | None, at_most_once: bool) -> None:
         #: `staticmethod` or `classmethod`, if that decorator is below the step's.
         self._method_kind: type | None = None
@@ -235,6 +237,10 @@ class Step(Generic[P, R]):
         value: R = await result if inspect.isawaitable(result) else result
         return value
 
+    def _kept(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Any, Any]:
+        """Returns the arguments as the attempts of a call share them."""
+        return args, kwargs
+
     def _check_arguments(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         """Pauses a strict run for arguments that do not fit, which would count as the step's own `TypeError`."""
         shape = (type(self.function), len(args), *kwargs)
@@ -261,7 +267,14 @@ class Step(Generic[P, R]):
         function = functools.partial(self.function, *args, **kwargs)
         context = contextvars.copy_context()
         execution.invocations[number] = Invocation(
-            self.name, function, self._is_async, self._retry, context, result, self._at_most_once
+            self.name,
+            function,
+            self._is_async,
+            self._retry,
+            context,
+            result,
+            self._at_most_once,
+            self._is_transactional,
         )
         if execution.trace is not None and not execution.is_over:
             shown = [_show(each) for each in args] + [f"{name}={_show(each)}" for name, each in kwargs.items()]
@@ -280,6 +293,8 @@ class Step(Generic[P, R]):
         if (branch := execution.branch()).owed and _cleanup.depth() > branch.owed_depth:
             return await self._record_before_owed(execution, args, kwargs)
         codec = self._result.codec_of_call(self.function, args)
+        if self._is_transactional:
+            args, kwargs = self._kept(args, kwargs)
         self._check_arguments(execution, args, kwargs)
         description = self._describer.describe(args, kwargs)
         call = execution.call(frames.STEP, self.name, self._options, description)

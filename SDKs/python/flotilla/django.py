@@ -11,7 +11,7 @@ from typing import Any, ParamSpec, TypeVar, overload
 from ._encoding import log
 from ._session_turns import is_write
 from ._sql_cancellation import Canceller
-from ._sql_steps import MAX_PAYLOAD, SqlStep, Transaction, transact
+from ._sql_steps import MAX_PAYLOAD, SqlStep, Transaction, call_afresh, transact
 from ._steps import Retry, Step
 from .errors import InvalidConfiguration, WrongState
 
@@ -67,7 +67,7 @@ def step(
             raise TypeError(f"Django has no async transactions, so {function!r} must be a plain def")
 
         def run(is_recorded: bool, /, *args: Any, **kwargs: Any) -> Any:
-            call = functools.partial(function, *args, **kwargs)
+            call = functools.partial(call_afresh, function, *args, **kwargs)
             begin = functools.partial(_begin, using, is_recorded, best_effort_on_commit, call)
             return transact(begin, is_recorded, max_payload)
 

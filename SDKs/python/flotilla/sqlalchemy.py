@@ -13,7 +13,7 @@ from sqlalchemy.util import await_only, greenlet_spawn
 
 from ._session_turns import is_shared
 from ._sql_cancellation import Canceller
-from ._sql_steps import ENDED_BY_STEP, MAX_PAYLOAD, SqlStep, Transaction, transact
+from ._sql_steps import ENDED_BY_STEP, MAX_PAYLOAD, SqlStep, Transaction, call_afresh, transact
 from ._steps import Retry, Step
 from .errors import InvalidConfiguration, WrongState
 
@@ -53,12 +53,14 @@ def step(
         raise TypeError(f"step takes a sessionmaker, as in @step(Session), not {sessions!r}") from None
 
     def declare(function: Any, /) -> Any:
+        call = functools.partial(call_afresh, function)
+
         def run(is_recorded: bool, /, *args: Any, **kwargs: Any) -> Any:
-            begin = functools.partial(_begin, sessions, False, lambda session: function(session, *args, **kwargs))
+            begin = functools.partial(_begin, sessions, False, lambda session: call(session, *args, **kwargs))
             return transact(begin, is_recorded, max_payload)
 
         async def run_async(is_recorded: bool, /, *args: Any, **kwargs: Any) -> Any:
-            begin = functools.partial(_begin, sessions, True, lambda session: function(session, *args, **kwargs))
+            begin = functools.partial(_begin, sessions, True, lambda session: call(session, *args, **kwargs))
             # `AsyncSession` runs synchronous code on the loop in the same way.
             return await greenlet_spawn(transact, begin, is_recorded, max_payload, _sleep_on_loop)
 

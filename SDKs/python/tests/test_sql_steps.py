@@ -2,7 +2,10 @@
 
 import asyncio
 import contextlib
+import contextvars
 import functools
+import io
+import itertools
 import re
 import tempfile
 import threading
@@ -18,6 +21,7 @@ from sqlalchemy.util import await_only
 import flotilla
 import flotilla.sqlalchemy
 from flotilla._attempts import current
+from flotilla._daemons import StepThread
 from support import REPOSITORY, eventually, node_with, python, result_of, until
 from test_web_servers import Postgres
 
@@ -596,13 +600,118 @@ async def test_an_inserted_call_does_not_take_the_result_of_an_unrecorded_commit
 
 
 @only_postgres
-@pytest.mark.parametrize(("kind", "message"), [(iter, "pass a list"), (list, "has changed since")])
-async def test_a_transaction_is_not_repeated_with_an_argument_that_it_has_used_up(bank, kind, message):
+async def test_a_transaction_is_not_repeated_with_an_argument_that_it_has_changed(bank):
     @bank.step()
     def pay(session, rows) -> None:
-        for _ in rows:
-            if kind is list:
-                rows.clear()
+        rows.clear()
+        session.execute(text("DO $$ BEGIN RAISE serialization_failure; END $$"))
+
+    assert "has changed" in await result_of(calling(pay, [1]))
+    assert "pass its content" in await result_of(calling(pay, io.StringIO()))
+
+
+@only_postgres
+async def test_each_transaction_gets_all_items_of_an_iterator(bank):
+    seen = []
+
+    @bank.step()
+    def pay(session, rows) -> None:
+        seen.append([next(rows), *rows])
+        if len(seen) % 2:
             session.execute(text("DO $$ BEGIN RAISE serialization_failure; END $$"))
 
-    assert message in await result_of(calling(pay, kind([1])))
+    async def order() -> None:
+        async with flotilla.compensating() as saga:
+            await pay(rows=iter([1, 2]))
+            saga.undo(pay, reversed([1, 2]))
+            raise flotilla.WrongState("declined")
+
+    assert "declined" in await result_of(calling(order))
+    assert seen == [[1, 2], [1, 2], [2, 1], [2, 1]]
+
+
+@only_postgres
+async def test_another_branch_may_change_an_argument_between_attempts(bank, simulate):
+    pay = bank.step(retry=flotilla.Retry(2, delay=60))(lambda session, order: order["cents"])
+
+    async def both() -> int:
+        payment = asyncio.create_task(pay(order := {}))
+        await asyncio.sleep(30)
+        order["cents"] = 5
+        return await payment
+
+    async with simulate([workflow := calling(both)]) as sim:
+        assert await (await sim.start(workflow)).result() == "5"
+
+
+@only_postgres
+@pytest.mark.parametrize(
+    ("is_async", "fault"),
+    [*itertools.product([False, True], ["interceptor", "timeout", "factory"]), (False, "thread"), (False, "context")],
+)
+async def test_an_attempt_in_doubt_does_not_fail_before_the_table_answers(bank, simulate, monkeypatch, is_async, fault):
+    faults, tenant = [], contextvars.ContextVar("tenant")
+    maker = async_sessionmaker(create_async_engine(bank.engine.url, poolclass=NullPool)) if is_async else bank.sessions
+
+    def failing(place, function, error=RuntimeError):
+        def call(*arguments):
+            if place in faults:
+                raise error(faults.pop())
+            return function(*arguments)
+
+        return call
+
+    @contextlib.contextmanager
+    def choose_database(call):
+        if call.kind == "step":
+            if "timeout" in faults:
+                current.get().abort(may_abandon=True) if is_async else time_out()
+                raise TimeoutError(faults.pop())
+            failing("interceptor", tenant.set)(maker)
+        yield
+
+    async def add_async(session) -> int:
+        return await session.run_sync(add)
+
+    sessions = failing("factory", lambda: tenant.get()(), flotilla.Unavailable)
+    pay = flotilla.sqlalchemy.step(sessions)(add_async if is_async else add)
+    monkeypatch.setattr(StepThread, "start", failing("thread", StepThread.start))
+    monkeypatch.setattr(flotilla._sqlalchemy, "_call", failing("context", flotilla._sqlalchemy._call))
+
+    @flotilla.workflow
+    async def order() -> int:
+        return await pay()
+
+    async with simulate([order], interceptors=[choose_database]) as sim:
+        await sim.fail_step(pay, after_effect=True)
+        run = await sim.start(order)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        faults += [fault] * 3
+        await run.retry()
+        assert (await run.result(), bank.cents, faults) == (1, 1, [])
+
+
+@only_postgres
+@pytest.mark.parametrize("recovers", [False, True])
+async def test_a_failing_factory_neither_fails_an_unanswered_commit_nor_blocks_closing(bank, recovers):
+    outage = []
+
+    def sessions():
+        if outage:
+            raise outage.pop() if recovers else outage[0]
+        return bank.sessions()
+
+    @event.listens_for(bank.sessions, "after_commit")
+    def lose(session):
+        if session.info:
+            outage.append(flotilla.Unavailable("no tenant"))
+            raise OSError("lost")
+
+    async with node_with(workflow := calling(flotilla.sqlalchemy.step(sessions)(add))) as node:
+        run = await node.start(workflow)
+        if recovers:
+            assert await run.result() == "1"
+        else:
+            await until(lambda: asyncio.to_thread(len, outage))
+    assert bank.cents == 1
