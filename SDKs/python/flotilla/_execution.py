@@ -200,7 +200,11 @@ class Execution(WorkflowLoop):
         if self.handlers is not None and self.handlers.is_busy:
             for call in self.calls.values():
                 if isinstance(call, Call) and call.awaits_handlers and (call.branch.has_heard or call.branch.caller):
-                    numbers |= {call.number, call.branch.scope.number}
+                    scope = call.branch.scope
+                    numbers |= {call.number, scope.number}
+                    while scope.outer is not None:
+                        if (scope := scope.outer).kind == "shield":
+                            numbers.add(scope.number)
         return numbers
 
     def _cancel_blocked_cleanup(self) -> bool:

@@ -157,15 +157,18 @@ async def test_a_handler_from_outside_a_saga_cannot_register_its_undo_steps(simu
             await (await sim.start(cart)).update(add, "a")
 
 
-@pytest.mark.parametrize("is_shielded", [False, True])
-async def test_a_wait_for_handlers_does_not_keep_the_cancellation_from_a_blocked_one(simulate, is_shielded) -> None:
+@pytest.mark.parametrize("shields", [0, 1, 3])
+async def test_a_wait_for_handlers_does_not_keep_the_cancellation_from_a_blocked_one(simulate, shields) -> None:
+    async def wait(depth: int) -> None:
+        await (flotilla.shield(wait(depth - 1)) if depth else flotilla.wait_for_handlers())
+
     @flotilla.workflow
     async def order() -> None:
         close.handle(asyncio.Event().wait)
         try:
             await fail.receive()
         finally:
-            await (flotilla.shield(flotilla.wait_for_handlers()) if is_shielded else flotilla.wait_for_handlers())
+            await wait(shields)
 
     async with simulate([order]) as sim:
         run = await sim.start(order, signal=(close, None))
