@@ -6,7 +6,7 @@ import copy
 import dataclasses
 import functools
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from . import _defaults, _snapshots
@@ -23,6 +23,14 @@ def _is_mutable(part: Any) -> bool:
     return kind.__hash__ is None or (dataclasses.is_dataclass(type(part)) and not kind.__dataclass_params__.frozen)
 
 
+def _texts(value: object) -> Iterator[str | bytes]:
+    for _, part in walk(value):
+        if type(part) in (str, bytes):
+            yield part
+        elif isinstance(part, dict | set | frozenset):
+            yield from _texts(list(part))
+
+
 def _is_built_in_place(function: Callable[..., Any], parameter: inspect.Parameter) -> bool:
     """Tells `log=[]` from `log=log`, which only the source shows. Raises if there is none."""
     source = inspect.getsource(function)
@@ -30,9 +38,11 @@ def _is_built_in_place(function: Callable[..., Any], parameter: inspect.Paramete
     args = next(each for each in ast.walk(tree) if isinstance(each, ast.arguments))
     positional = zip(reversed(args.posonlyargs + args.args), reversed(args.defaults), strict=False)
     pairs = [*positional, *zip(args.kwonlyargs, args.kw_defaults, strict=True)]
-    written = next(default for each, default in pairs if each.arg == parameter.name)
+    written = next(default for each, default in pairs if default and each.arg == parameter.name)
     if isinstance(parameter.default, str | bytes):
         return isinstance(written, ast.Constant)
+    if set(_texts(parameter.default)) - {each.value for each in ast.walk(written) if isinstance(each, ast.Constant)}:
+        return False
     if isinstance(written, ast.Call):
         return ast.unparse(written.func).rpartition(".")[2] == type(parameter.default).__name__
     return isinstance(written, _DISPLAYS)
@@ -53,7 +63,7 @@ class ArgumentDefaults:
                 if any(hasattr(type(part), "get_secret_value") for part in parts):
                     continue
                 # A text from a variable or the environment may be a credential.
-                if not any(map(_is_mutable, parts)) and type(default) not in (str, bytes):
+                if not any(map(_is_mutable, parts)) and not list(_texts(default)):
                     self._values[name] = default
                 elif _is_built_in_place(function, self._parameters[name]) and _snapshots.take(default):
                     # The copy keeps a change by a run from looking like a deploy.
@@ -83,7 +93,7 @@ class ArgumentDefaults:
                 value = _defaults.restore(self._annotations[name].lenient.decode, record, b"null", default)
             except (ValueError, RecursionError) as error:
                 await execution.mismatch(what, error)
-            if not _defaults.is_same(default, value):
+            if not _defaults.is_same(default, value) or _snapshots.take(default) != _snapshots.take(value):
                 changed[name] = value
         positional = [each for each in self._parameters.values() if each.kind is each.POSITIONAL_ONLY]
         if any(each.name in changed for each in positional):

@@ -50,7 +50,9 @@ class Arguments:
     def __init__(self, function: Callable[..., Any], owner: str) -> None:
         self._function = function
         self._owner = owner
-        named = [each for each in inspect.signature(function).parameters.values() if each.kind not in _VARIADIC]
+        parameters = inspect.signature(function).parameters.values()
+        named = [each for each in parameters if each.kind not in _VARIADIC]
+        self.takes_any_keyword = any(each.kind is each.VAR_KEYWORD for each in parameters)
         self._signature = inspect.Signature(named)
         self.annotations = {each.name: Annotation(function, each.name) for each in named}
         self.codec: Codec = _ByName(self.annotations)
@@ -61,6 +63,10 @@ class Arguments:
             return dict(self._signature.bind(*args, **kwargs).arguments)
         except TypeError as error:
             raise TypeError(f"the arguments of {self._owner} do not fit: {error}") from None
+
+    def unknown(self, given: dict[str, Any] | None) -> list[str]:
+        """Returns the members of parsed JSON that no parameter takes."""
+        return sorted((given or {}).keys() - self.annotations.keys())
 
     def sent(self, bound: dict[str, Any] | None, input: object) -> dict[str, Any]:
         """Returns the arguments of a request, which only `bind` can give."""

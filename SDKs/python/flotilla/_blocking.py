@@ -273,10 +273,29 @@ class BlockingRun(_Facade, Generic[Out]):
         """See `Run.result`."""
         return self._thread.run(self.aio.result, timeout=timeout)
 
+    @overload
     def signal(
         self,
         signal: Signal[T] | str,
         value: T,
+        *,
+        sender: str | None = None,
+        number: int | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> None: ...
+    @overload
+    def signal(
+        self,
+        signal: Signal[None],
+        *,
+        sender: str | None = None,
+        number: int | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> None: ...
+    def signal(
+        self,
+        signal: Signal[Any] | str,
+        value: object = None,
         *,
         sender: str | None = None,
         number: int | None = None,

@@ -99,6 +99,11 @@ def record(decode: Decoder, value: object, given: Any, payload: bytes) -> bytes 
     outer = {path[:length] for path in unstable for length in range(len(path) + 1)}
     missing = list(_added(value, parse(completed), ())) if completed else added
     rest = {each.path: each.member for each in missing + [each for each in added if each.path in outer]}
+    whole = {(*each.path, *path): part for each in added for path, part in walk(each.member) if type(part) is int}
+    if whole and completed:
+        # The JSON of `rate: float = 1` decodes as 1.0.
+        back = walk(decoded(decode, completed))
+        rest |= {path: whole[path] for path, part in back if type(part) is float and path in whole}
     snapshots = []
     # Deep parts come first, so that an index of them finds them restored.
     for path in sorted(rest, key=len, reverse=True):

@@ -10,6 +10,7 @@ from typing import Any
 
 from . import _failures, _field_sets, _headers, _interceptors
 from . import _frames as frames
+from ._arguments import Arguments
 from ._codec import Codec
 from ._continuation import is_shielded
 from ._decoding import Decoder, convert, parse
@@ -31,8 +32,8 @@ class Handler:
     #: None for a signal.
     output: Codec | None = None
     validator: Callable[[Any], object] | None = None
-    #: Its messages are objects of arguments by name.
-    has_arguments: bool = False
+    #: Set if its messages are objects of arguments by name.
+    arguments: Arguments | None = None
     #: Its wait has got the run's cancellation.
     has_heard: bool = False
     context: contextvars.Context = field(default_factory=contextvars.copy_context)
@@ -50,8 +51,10 @@ class Handler:
         context.run(is_shielded.set, False)
         return context
 
-    def validate(self, value: object) -> None:
-        """Raises the validator's error."""
+    def validate(self, value: object, given: Any) -> None:
+        """Raises for an unknown argument, or the validator's error."""
+        if self.arguments and (unknown := self.arguments.unknown(given)):
+            raise TypeError(f"{self.label} has no parameter {unknown[0]!r}")
         verdict = self.validator(value) if self.validator else None
         if inspect.iscoroutine(verdict):
             verdict.close()
@@ -99,7 +102,8 @@ class Handlers:
         if self._is_closed:
             return
         number = self._execution.last_number = self._execution.last_number + 1
-        how = options(update=handler.output is not None, type=handler.type, validates=handler.validator is not None)
+        validates = handler.validator is not None or handler.arguments is not None
+        how = options(update=handler.output is not None, type=handler.type, validates=validates)
         self._execution.post(frames.HANDLE, number, handler.owner.number, handler.has_heard, handler.name, how)
         self.waits[number] = handler
 
@@ -123,7 +127,7 @@ class Handlers:
 
     async def _run(self, handler: Handler, payload: bytes) -> bytes:
         execution = self._execution
-        if handler.has_arguments and payload == b"null":
+        if handler.arguments and payload == b"null":
             # Only an object gets its defaults recorded.
             payload = b"{}"
         # The engine delivers no other message while it records the defaults of this one.
@@ -167,14 +171,14 @@ class Handlers:
             # Its saga has ended since the query was sent.
             return encode(None)
         try:
-            value = convert(handler.decode, parse(_field_sets.unlisted(payload)))
+            value = convert(handler.decode, given := parse(_field_sets.unlisted(payload)))
         except (ValueError, RecursionError):
             # The check of its type rejects it.
             return encode(None)
         # A replay skips the validator, so it must neither wake a task nor send a frame.
         was_in_turn, execution.is_in_turn = execution.is_in_turn, False
         try:
-            handler.context_of(facts).run(handler.validate, value)
+            handler.context_of(facts).run(handler.validate, value, given)
         except BaseException as problem:
             if _failures.is_interrupt(problem):
                 raise

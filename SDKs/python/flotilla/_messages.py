@@ -15,7 +15,7 @@ from ._calls import Call
 from ._codec import ANY, Codec
 from ._continuation import is_shielded
 from ._decoding import convert, name_of, parse, unchanged
-from ._encoding import Duration, duration, options
+from ._encoding import Duration, duration, options, warn
 from ._execution import Execution, required
 from ._handlers import Handler, register
 from ._interceptors import outgoing
@@ -114,7 +114,11 @@ class Signal(_Message, Generic[Value]):
         value: Value = await self._value(self._wait(required("receive"), frames.RECEIVE, self.name, timeout), "signal")
         return value
 
-    async def send(self, workflow_id: str, value: Value, *, headers: Mapping[str, str] | None = None) -> None:
+    @overload
+    async def send(self, workflow_id: str, value: Value, *, headers: Mapping[str, str] | None = None) -> None: ...
+    @overload
+    async def send(self: "Signal[None]", workflow_id: str, *, headers: Mapping[str, str] | None = None) -> None: ...
+    async def send(self, workflow_id: str, value: object = None, *, headers: Mapping[str, str] | None = None) -> None:
         """In a workflow: sends this signal to another run, exactly once."""
         payload = await encode_in_run(self._codec, value, is_internal=True)
         execution = required("send")
@@ -194,14 +198,16 @@ class Update(_Message, _Request, Generic[Value, Reply]):
             raise TypeError(f"the validator of update '{self.name}' cannot be async, because it must not wait")
         validate = None if validator is None else _caller(validator, self._arguments)
         function = _caller(handler, self._arguments)
-        has_arguments = self._arguments is not None
-        register(Handler(self.name, self._decode, self._type, function, self._output, validate, has_arguments))
+        register(Handler(self.name, self._decode, self._type, function, self._output, validate, self._arguments))
         return handler
 
     async def receive(self) -> UpdateRequest[Value, Reply]:
         """Waits for the next update. Inputs of other types are rejected."""
         call = self._wait(required("receive"), frames.RECEIVE_UPDATE, self.name, None)
         value = await self._value(call, "update")
+        if self._arguments and (unknown := self._arguments.unknown(parse(_field_sets.unlisted(call.payload)))):
+            # Only a handler has a validator, which tells a new update from one that earlier code has accepted.
+            warn(f"update '{self.name}' has no parameter {unknown[0]!r}, and ignores that argument")
         return UpdateRequest(call.name.decode(), value, call.number, self._output)
 
     def __aiter__(self) -> Self:

@@ -153,10 +153,29 @@ class Run(Generic[Out]):
             error.add_note(f"\nThe workflow function:\n{trace}")
         return error
 
+    @overload
     async def signal(
         self,
         signal: Signal[T] | str,
         value: T,
+        *,
+        sender: str | None = None,
+        number: int | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> None: ...
+    @overload
+    async def signal(
+        self,
+        signal: Signal[None],
+        *,
+        sender: str | None = None,
+        number: int | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> None: ...
+    async def signal(
+        self,
+        signal: Signal[Any] | str,
+        value: object = None,
         *,
         sender: str | None = None,
         number: int | None = None,

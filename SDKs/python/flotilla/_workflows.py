@@ -217,7 +217,9 @@ class Workflow(Generic[In, Out]):
             value = convert(decode, given)
         except ValueError as error:
             raise UndecodableInput(f"the arguments of {self.name} do not decode: {error}") from None
-        if unknown := sorted((given or {}).keys() - self._arguments.annotations.keys()):
+        if (unknown := self._arguments.unknown(given)) and self._arguments.takes_any_keyword:
+            warn(f"workflow {self.name} has no parameter {unknown[0]!r}, and ignores that member of its input")
+        elif unknown:
             # Released functions without an input have ignored any object.
             report = execution.doubt if self._input is None or self._input.name else execution.suspect
             report(f"the function has no parameter {unknown[0]!r}, which the run was started with")

@@ -161,3 +161,88 @@ async def test_an_argument_that_the_code_lacks_pauses_the_run_until_it_is_accept
         await redeploy(run)
         await run.signal(go, None)
         assert await run.result() == 5
+
+
+async def after_deploy(old, new, input, data):
+    async with flotilla.Node([flotilla.workflow(old, name="f")], data=data) as node:
+        await until_waiting(await node.start("f", input, id="open"))
+    async with flotilla.Node([flotilla.workflow(new, name="f")], data=data) as node:
+        return await (await node.start("f", input, id="open", signal=(go, None))).result(timeout=10)
+
+
+async def test_a_nested_text_is_recorded_only_if_it_is_a_literal(tmp_path) -> None:
+    def deploy(key: str, n: int):
+        async def f(a: str, auth=("u", key), headers={"A": key}, keys={key: 1}, known={(key,)}, fee=("EUR", n)):  # noqa: B006
+            await go.receive()
+            return [auth[1], headers["A"], *keys, *min(known), fee[1]]
+
+        return f
+
+    assert await after_deploy(deploy("old", 1), deploy("new", 2), "a", tmp_path) == ["new"] * 4 + [1]
+
+
+@pytest.mark.parametrize("input", ["a", {"a": "a"}])
+@pytest.mark.parametrize("changed", [2, 1.0])
+async def test_a_whole_default_of_a_float_stays_an_int(tmp_path, input, changed) -> None:
+    def deploy(n: float):
+        async def f(a: str, rate: float = n, rates: tuple[float, ...] = (n,)) -> str:
+            await go.receive()
+            return f"{rate} {rates}"
+
+        return f
+
+    assert await after_deploy(deploy(1), deploy(changed), input, tmp_path) == "1 (1,)"
+
+
+async def test_an_unknown_argument_is_only_logged_if_the_function_takes_any_keyword(caplog) -> None:
+    @flotilla.workflow(strict=True)
+    async def lenient(payee: str, cents: int, **rest) -> int:
+        return cents
+
+    async with node_with(lenient) as node:
+        assert await (await node.start("lenient", {"payee": "ann", "cents": 5, "memo": 1})).result(timeout=5) == 5
+    assert "has no parameter 'memo'" in caplog.text
+
+
+async def test_an_unknown_argument_rejects_only_an_update_that_is_new(caplog):
+    def old(cents: int, is_dry: bool = False) -> None: ...
+    def new(cents: int) -> None: ...
+
+    declared = [old]
+
+    @flotilla.workflow(strict=True)
+    async def account() -> list[int]:
+        charges = []
+        flotilla.Update.declare(declared[-1], name="charge").handle(lambda cents, *_: charges.append(cents))
+        await (await flotilla.Update.declare(new).receive()).reply(None)
+        return charges
+
+    async with node_with(account) as node:
+        run = await node.start(account)
+        await run.update("charge", {"cents": 1, "is_dry": False})
+        await redeploy(run, lambda: declared.append(new))
+        with pytest.raises(flotilla.Rejected, match="has no parameter 'is_dry'"):
+            await run.update("charge", {"cents": 2, "is_dry": True})
+        await run.update("new", {"cents": 3, "memo": 1})
+        assert await run.result() == [1]
+    assert "update 'new' has no parameter 'memo'" in caplog.text
+
+
+async def test_only_a_signal_that_takes_none_needs_no_value():
+    @flotilla.workflow
+    async def sender(target: str) -> None:
+        await go.send(target)
+
+    async with node_with(sender, waiter := flotilla.workflow(held)) as node:
+        first, second = await node.start(waiter, 1), await node.start(waiter, 2)
+        with pytest.raises(flotilla.Unencodable):
+            await first.signal(flotilla.Signal("count", int))
+        await first.signal(go)
+        await node.start(sender, second.id)
+        assert (await first.result(), await second.result()) == (1, 2)
+
+
+def test_a_blocking_signal_needs_no_value():
+    with flotilla.BlockingNode([waiter := flotilla.workflow(held)], memory=True) as node:
+        (run := node.start(waiter, 1)).signal(go)
+        assert run.result() == 1

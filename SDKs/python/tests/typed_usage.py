@@ -70,6 +70,16 @@ async def clients() -> None:
     await node.start(repeat, 1)  # type: ignore[misc]
 
 
+async def signals(run: flotilla.Run[int], blocking: flotilla.BlockingRun[int], number: flotilla.Signal[int]) -> None:
+    close = flotilla.Signal("close", None)
+    await run.signal(close)
+    await close.send("id")
+    blocking.signal(close)
+    await run.signal(number)  # type: ignore[arg-type]
+    await number.send("id")  # type: ignore[call-arg]
+    blocking.signal(number)  # type: ignore[arg-type]
+
+
 def handlers(number: flotilla.Signal[int], deposit: flotilla.Update[int, int]) -> None:
     @number.handle
     def note(value: int) -> None: ...
