@@ -2,7 +2,6 @@ package flotilla
 
 import (
 	"context"
-	"fmt"
 	"sync/atomic"
 
 	"flotilla.example/flotilla/internal/wire"
@@ -171,9 +170,5 @@ func (w *work) interceptStep(ctx context.Context, s step) ([]byte, error) {
 		result, err = intercept(ctx, w.log, w.session.config.Interceptors, call, code)
 		return explainNil(err)
 	})
-	if committed := w.committed.Load(); err != nil && committed != nil {
-		w.log(LevelError, "a step has committed, so it succeeds despite a later error", "step", s.name, "error", fmt.Sprint(err))
-		return *committed, nil
-	}
 	return result, err
 }

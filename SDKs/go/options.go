@@ -20,6 +20,7 @@ type options struct {
 	headers        map[string]string
 	isRetryable    func(error) bool
 	cancelsWithRun bool
+	database       *Database
 	signal         func(Caller) object
 }
 

@@ -185,7 +185,7 @@ func (s *Saga) Undo(name string, code func(ctx context.Context) error, opts ...O
 	f.Call = e.lastCall
 	s.undos = append(s.undos, f.Call)
 	undo := func(ctx context.Context) ([]byte, error) { return []byte("null"), code(ctx) }
-	e.addStep(f.Call, step{name, undo, o.isRetryable, false})
+	e.addStep(f.Call, step{name, undo, o.isRetryable, false, o.database})
 	e.write(f)
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -36,7 +37,7 @@ func SQLStep[T any](
 	if err := checkSQLOptions(opts); err != nil {
 		return value, err
 	}
-	return Step(w, name, func(ctx context.Context) (T, error) { return transact(ctx, db, name, code) }, transactional(opts)...)
+	return Step(w, name, func(ctx context.Context) (T, error) { return transact(ctx, db, name, code) }, db.transactional(opts)...)
 }
 
 // Do is SQLStep for code without a result.
@@ -44,7 +45,7 @@ func (db *Database) Do(w *Context, name string, code func(ctx context.Context, t
 	if err := checkSQLOptions(opts); err != nil {
 		return err
 	}
-	return Do(w, name, db.action(name, code), transactional(opts)...)
+	return Do(w, name, db.action(name, code), db.transactional(opts)...)
 }
 
 // Undo is Saga.Undo for code that commits as in SQLStep.
@@ -56,12 +57,16 @@ func (db *Database) Undo(s *Saga, name string, code func(ctx context.Context, tx
 		}
 		return err
 	}
-	return s.Undo(name, db.action(name, code), transactional(opts)...)
+	return s.Undo(name, db.action(name, code), db.transactional(opts)...)
 }
 
 // transactional makes the engine record a step's start, so that changed code cannot pass over a commit.
-func transactional(opts []Option) []Option {
-	return append([]Option{member(internalOption, "transactional", true)}, opts...)
+func (db *Database) transactional(opts []Option) []Option {
+	return append([]Option{optionFunc(func(o *options) string {
+		o.database = db
+		o.set("transactional", true)
+		return internalOption
+	})}, opts...)
 }
 
 // checkSQLOptions refuses options that can prevent the attempt that finds the commit of a lost node.
@@ -101,7 +106,14 @@ const (
 func transact[T any](
 	ctx context.Context, db *Database, name string, code func(context.Context, *sql.Tx) (T, error),
 ) (value T, err error) {
-	a := sqlAttempt{Attempt: CurrentAttempt(ctx), db: db, key: fmt.Sprintf("%x", sha256.Sum256([]byte(IdempotencyKey(ctx))))}
+	a := db.attempt(ctx)
+	state := a.work.sql
+	state.Lock()
+	defer state.Unlock()
+	if state.hasBegun {
+		return value, newError(ErrContextEnded, "the attempt has ended")
+	}
+	state.hasBegun = true
 	var own []byte
 	stored, err := a.commitOnce(ctx, func(tx *sql.Tx) (_ []byte, err error) {
 		own = nil
@@ -119,16 +131,56 @@ func transact[T any](
 	})
 	defer func() {
 		if err == nil {
-			a.work.committed.Store(&stored)
+			state.committed = stored
 		}
 	}()
 	if err != nil || bytes.Equal(stored, own) {
 		return value, err
 	}
 	if stored[0] == claimMark {
-		return value, Permanent(newError(ErrOutcomeUnknown, "an earlier attempt has committed without a result: %s", endedByStep))
+		return value, committedWithoutResult()
 	}
 	return readInStep[T](a.work, "progress", "", stored, "the stored result of step '"+name+"'")
+}
+
+func committedWithoutResult() error {
+	return Permanent(newError(ErrOutcomeUnknown, "an earlier attempt has committed without a result: %s", endedByStep))
+}
+
+// sqlProgress is locked during transact, which an interceptor may leave running on another goroutine.
+type sqlProgress struct {
+	sync.Mutex
+	hasBegun  bool
+	committed []byte
+}
+
+// reconcile replaces the error of an attempt by the step's result, if that has committed.
+func (db *Database) reconcile(w *work, name string, failure error) ([]byte, error) {
+	if !w.sql.TryLock() {
+		w.cancel()
+		w.sql.Lock()
+	}
+	defer w.sql.Unlock()
+	stored, hasBegun := w.sql.committed, w.sql.hasBegun
+	w.sql.hasBegun = true
+	if a := db.attempt(context.WithValue(w.ctx, workKey{}, w)); a.MayBeDuplicate && !hasBegun {
+		var err error
+		if stored, err = a.settle(); err != nil {
+			return nil, err
+		}
+	}
+	if len(stored) == 0 {
+		return nil, failure
+	}
+	if stored[0] == claimMark {
+		return nil, committedWithoutResult()
+	}
+	w.log(LevelError, "a step has committed, so it succeeds despite a later error", "step", name, "error", fmt.Sprint(failure))
+	return stored, nil
+}
+
+func (db *Database) attempt(ctx context.Context) sqlAttempt {
+	return sqlAttempt{Attempt: CurrentAttempt(ctx), db: db, key: fmt.Sprintf("%x", sha256.Sum256([]byte(IdempotencyKey(ctx))))}
 }
 
 // sqlAttempt follows the same protocol as Python's _sql_steps.py and Java's SqlAttempt.
@@ -193,7 +245,7 @@ func (a *sqlAttempt) write(ctx context.Context, code func(*sql.Tx) ([]byte, erro
 	case err != nil:
 		return nil, false, err
 	}
-	err = tx.Commit()
+	err = protect(a.work.log, tx.Commit)
 	return stored, err != nil, err
 }
 
@@ -201,10 +253,14 @@ func (a *sqlAttempt) write(ctx context.Context, code func(*sql.Tx) ([]byte, erro
 func (a *sqlAttempt) settle() ([]byte, error) {
 	a.work.isSettling.Store(true)
 	for failures := 0; ; failures++ {
-		tx, stored, err := a.begin(context.Background(), nil)
-		if err == nil {
-			err = tx.Commit()
-		}
+		var stored []byte
+		err := protect(a.work.log, func() (err error) {
+			var tx *sql.Tx
+			if tx, stored, err = a.begin(context.Background(), nil); err != nil {
+				return err
+			}
+			return tx.Commit()
+		})
 		if _, isRefusal := err.(*Error); err == nil || isRefusal || a.work.execution.isOver.Load() {
 			return stored, err
 		}

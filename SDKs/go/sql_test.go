@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -286,4 +287,47 @@ func TestOptionsThatCouldFailACommittedSQLStepAreRefused(t *testing.T) {
 		}
 		equal(t, fake.cents(), 0)
 	}
+}
+
+func TestARefusedRepetitionOfASQLStepSucceedsExactlyIfItHasCommitted(t *testing.T) {
+	for _, refuse := range []func() error{
+		func() error { return errSoldOut }, func() error { return nil },
+		func() error { panic("down") }, func() error { runtime.Goexit(); return nil },
+	} {
+		for _, hasCommitted := range []bool{true, false} {
+			fake, refuse := new(fakeBank), refuse
+			db := fake.database(t)
+			workflow := simple(func(w *flotilla.Context) (int, error) { return 0, db.Do(w, "debit", takeCent) })
+			hook := func(ctx context.Context, _ *flotilla.Call, next func(context.Context) error) error {
+				if flotilla.CurrentAttempt(ctx).MayBeDuplicate {
+					return refuse()
+				}
+				return next(ctx)
+			}
+			sim := flotillatest.New(t, flotillatest.Options{}, workflow, flotillatest.Intercept(hook))
+			sim.FailStep("debit", flotillatest.Fault{AfterEffect: hasCommitted})
+			fails(t, second(workflow.Run(limited(t), sim, "run", none)), flotilla.ErrFailed, "Injected")
+			must(t, sim.Retry(limited(t), "run"))
+			equal(t, second(workflow.Run(limited(t), sim, "run", none)) == nil, hasCommitted)
+			equal(t, fake.cents() == -1, hasCommitted)
+		}
+	}
+}
+
+func TestAnInterceptorThatGivesUpDuringTheCommitCannotFailASQLStep(t *testing.T) {
+	fake := new(fakeBank)
+	db := fake.database(t)
+	impatient := func(ctx context.Context, call *flotilla.Call, next func(context.Context) error) error {
+		if call.Kind != flotilla.CallStep {
+			return next(ctx)
+		}
+		committing := make(chan struct{})
+		fake.onCommit = func(commit func()) error { close(committing); <-ctx.Done(); commit(); return nil }
+		go next(ctx)
+		<-committing
+		return errors.New("too slow")
+	}
+	config := flotilla.Config{Interceptors: []flotilla.Interceptor{impatient}}
+	returns(t, 1)(runOnce(t, config, func(w *flotilla.Context) (int, error) { return 1, db.Do(w, "debit", takeCent) }))
+	equal(t, fake.cents(), -1)
 }

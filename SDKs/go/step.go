@@ -14,6 +14,8 @@ type step struct {
 	code         func(context.Context) ([]byte, error)
 	isRetryable  func(error) bool
 	isAtMostOnce bool
+	// database is nil unless this is a SQL step.
+	database *Database
 }
 
 // Step runs code and records its result or its error. A replay returns the record without running the code.
@@ -38,7 +40,7 @@ func Step[T any](w *Context, name string, code func(ctx context.Context) (T, err
 		}
 		data, err := encodeResult(s, name, result)
 		return data, Permanent(err)
-	}, o.isRetryable, o.members["atMostOnce"] == true})
+	}, o.isRetryable, o.members["atMostOnce"] == true, o.database})
 	if failed, ok := err.(*Error); ok && failed.Failure != nil {
 		w.execution.checkRegistered(name, failed.Failure)
 	}

@@ -29,13 +29,17 @@ type work struct {
 	hasTimedOut atomic.Bool
 	// isSettling says that only the code can tell whether its transaction has committed, so a timeout waits for it.
 	isSettling atomic.Bool
-	// committed is the result that a SQL step has committed.
-	committed atomic.Pointer[[]byte]
+	// sql is nil unless this is an attempt of a SQL step.
+	sql *sqlProgress
 }
 
 // startWork runs code on a new goroutine, and answers with its result.
 func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*work) ([]byte, error)) {
 	w := &work{session: s, frame: f, execution: e}
+	if policy.database != nil {
+		w.sql = new(sqlProgress)
+		w.isSettling.Store(f.Flags&wire.MayBeDuplicate != 0)
+	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	s.mutex.Lock()
 	s.works[f.Call] = w
@@ -53,6 +57,9 @@ func (s *session) startWork(f wire.Frame, e *execution, policy step, code func(*
 			}
 			return err
 		}, func(err error) {
+			if err != nil && w.sql != nil {
+				result, err = policy.database.reconcile(w, policy.name, err)
+			}
 			if err != nil {
 				w.fail(err, policy)
 			} else {

@@ -49,7 +49,7 @@ public final class Compensation {
             throw new FlotillaException(
                     ErrorCode.WRONG_STATE, "the saga would not wait for this handler; register the handler inside it");
         }
-        var step = new Step(name, Step.function(code), options.retry, false, TypeRef.VOID);
+        var step = new Step(name, Step.function(code), options.retry, false, TypeRef.VOID, options.database);
         Frame frame = options.undoFrame(name, caller.number, execution.host.values).call(execution.reserve(1))
                 .scope(scope.number);
         execution.send(frame);

@@ -86,14 +86,14 @@ public final class Database {
     }
 
     /** Refuses options that can prevent the attempt that finds the commit of a lost node. */
-    private static StepOptions checked(StepOptions options) {
+    private StepOptions checked(StepOptions options) {
         Check.that(!options.isAtMostOnce, "a SQL step cannot take atMostOnce, because it could commit and still fail; "
                 + "it commits only once without that option");
         Check.that(options.retry == null || options.retry.json.get("totalTimeout").isNull(),
                 "a SQL step cannot take totalTimeout, because it could commit and still fail; use attempts and attemptTimeout");
         Check.that(options.retry == null || !options.retry.json.get("cancelWithRun").isTrue(),
                 "a SQL step cannot take cancelWithRun, because it could commit and still fail; use attemptTimeout");
-        return options.transactional();
+        return options.transactional(this);
     }
 
     private StepAction action(String name, SqlAction code) {

@@ -45,7 +45,7 @@ final class SqlAttempt<T> {
             if (step.isAborted()) throw new Errors.BranchCancelled();
             try {
                 stored = transact((CLAIM + UUID.randomUUID().toString()).getBytes(UTF_8));
-            } catch (Exception e) {
+            } catch (Throwable e) {
                 if (isInDoubt && (stored = settle()) != null) break;
                 if (step.isAborted() && Errors.chain(e).stream().anyMatch(SQLException.class::isInstance)) {
                     throw new Errors.BranchCancelled();
@@ -54,11 +54,20 @@ final class SqlAttempt<T> {
                 backOff(conflicts);
             }
         }
-        if (stored[0] == CLAIM) {
+        return Arrays.equals(checked(stored), json) ? value : step.decode(stored, type, "progress", "");
+    }
+
+    /** Returns what an earlier attempt has committed, or null. It runs no code. */
+    byte[] earlierResult() throws Exception {
+        return checked(settle());
+    }
+
+    private static byte[] checked(byte[] stored) {
+        if (stored != null && stored[0] == CLAIM) {
             throw new Values.Unencodable(ErrorCode.OUTCOME_UNKNOWN,
                     "an earlier attempt has committed without a result: " + SqlTransaction.ENDED_BY_STEP, null);
         }
-        return Arrays.equals(stored, json) ? value : step.decode(stored, type, "progress", "");
+        return stored;
     }
 
     private void setInDoubt(boolean isSo) {
@@ -74,7 +83,7 @@ final class SqlAttempt<T> {
             Thread.interrupted();
             try {
                 return transact(null);
-            } catch (Exception e) {
+            } catch (Throwable e) {
                 if (e instanceof FlotillaException || step.execution.isOver) throw e;
                 if (failures % 60 == 0) Log.failure("step '" + name + "' may have committed, and waits for its database", e);
                 backOff(failures);

@@ -3,7 +3,7 @@ package flotilla;
 import java.util.Objects;
 
 /** The code of a step or an undo step, for as long as the library may ask for an attempt. */
-record Step(String name, StepFunction<?> function, Retry retry, boolean isAtMostOnce, TypeRef<?> type) {
+record Step(String name, StepFunction<?> function, Retry retry, boolean isAtMostOnce, TypeRef<?> type, Database database) {
     static StepFunction<Void> function(StepAction action) {
         DroppedFutures.warnOf(Objects.requireNonNull(action, "code"));
         return step -> {
@@ -32,15 +32,30 @@ record Step(String name, StepFunction<?> function, Retry retry, boolean isAtMost
 
     void attempt(Execution execution, Work work) {
         work.isAtMostOnce = isAtMostOnce;
+        if (database != null) work.isSettling = work.frame.has(Wire.FLAG_MAY_BE_DUPLICATE);
         work.start(execution.stepThreads, () -> work.run(
                 () -> {
                     Thread.currentThread().setContextClassLoader(execution.loader);
                     var context = new StepContext(execution, work);
-                    Interceptors interceptors = execution.host.interceptors;
-                    return interceptors.isEmpty() ? run(context, work) : interceptors.around(
-                            InterceptedCall.Kind.STEP, name, execution, context.headers(), () -> run(context, work));
+                    return execution.host.interceptors.isEmpty() ? run(context, work) : intercept(context, work);
                 },
                 retry, "step '" + name + "' of workflow '" + execution.workflowId + "'"));
+    }
+
+    private byte[] intercept(StepContext context, Work work) throws Exception {
+        boolean[] hasBegun = {false};
+        try {
+            return work.host.interceptors.around(InterceptedCall.Kind.STEP, name, context.execution, context.headers(), () -> {
+                hasBegun[0] = true;
+                return run(context, work);
+            });
+        } catch (Throwable e) {
+            if (database == null || hasBegun[0] || !context.mayBeDuplicate()) throw e;
+            byte[] stored = new SqlAttempt<>(database, context, name, type, null).earlierResult();
+            if (stored == null) throw e;
+            Log.failure("step '" + name + "' has committed, so it succeeds although an interceptor refuses it", e);
+            return stored;
+        }
     }
 
     private byte[] run(StepContext context, Work work) throws Exception {

@@ -4,18 +4,19 @@ import java.util.Objects;
 
 /** The key, retry policy and guarantee of a step. Instances are immutable. */
 public final class StepOptions {
-    private static final StepOptions DEFAULTS = new StepOptions(null, null, false, false);
+    private static final StepOptions DEFAULTS = new StepOptions(null, null, false, null);
 
     final Retry retry;
     final boolean isAtMostOnce;
     final Object key;
-    private final boolean isTransactional;
+    /** Null unless this is a SQL step. */
+    final Database database;
 
-    private StepOptions(Object key, Retry retry, boolean isAtMostOnce, boolean isTransactional) {
+    private StepOptions(Object key, Retry retry, boolean isAtMostOnce, Database database) {
         this.key = key;
         this.retry = retry;
         this.isAtMostOnce = isAtMostOnce;
-        this.isTransactional = isTransactional;
+        this.database = database;
     }
 
     /** Returns the options of a step that runs at least once and is not retried after an exception. */
@@ -28,22 +29,22 @@ public final class StepOptions {
      * a step that a deploy inserts before another of the same name.
      */
     public StepOptions key(Object value) {
-        return new StepOptions(Objects.requireNonNull(value, "key"), retry, isAtMostOnce, isTransactional);
+        return new StepOptions(Objects.requireNonNull(value, "key"), retry, isAtMostOnce, database);
     }
 
     /** Retries the step. Its last exception then arrives as a {@link StepFailedException}. */
     public StepOptions retry(Retry policy) {
-        return new StepOptions(key, Objects.requireNonNull(policy, "policy"), isAtMostOnce, isTransactional);
+        return new StepOptions(key, Objects.requireNonNull(policy, "policy"), isAtMostOnce, database);
     }
 
     /** Fails the step with {@code OUTCOME_UNKNOWN} if its node is lost, instead of running it again. */
     public StepOptions atMostOnce() {
-        return new StepOptions(key, retry, true, isTransactional);
+        return new StepOptions(key, retry, true, database);
     }
 
     /** Makes the engine record the step's start, so that changed code cannot pass over a commit. */
-    StepOptions transactional() {
-        return new StepOptions(key, retry, isAtMostOnce, true);
+    StepOptions transactional(Database target) {
+        return new StepOptions(key, retry, isAtMostOnce, target);
     }
 
     Frame frame(String name, Values values) {
@@ -57,6 +58,6 @@ public final class StepOptions {
 
     private Frame fill(Frame frame, Values values, String option, Object value) {
         return frame.options("key", key == null ? null : values.key(key), "retry", retry == null ? null : retry.json,
-                "transactional", isTransactional ? true : null, option, value);
+                "transactional", database != null ? true : null, option, value);
     }
 }

@@ -115,7 +115,7 @@ public final class WorkflowContext extends RunContext {
         if (execution.handlers != null && execution.handlers.haveCancelled(fiber) && Cleanup.isRunning()) {
             return shielded(() -> step(name, type, options, code));
         }
-        Step step = new Step(name, code, options.retry, options.isAtMostOnce, type);
+        Step step = new Step(name, code, options.retry, options.isAtMostOnce, type, options.database);
         boolean hadHeard = fiber.hasHeard;
         Frame reply = step.call(fiber, options);
         if (!hadHeard && step.wasSkipped(reply) && Cleanup.isRunning() && patched(Cleanup.PATCH)) {

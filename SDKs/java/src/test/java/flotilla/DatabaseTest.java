@@ -277,4 +277,36 @@ class DatabaseTest {
             real.commit();
         })));
     }
+
+    @Test
+    void aRepetitionThatIsRefusedOrTimesOutInAnInterceptorSucceedsExactlyIfItHasCommitted() throws SQLException {
+        var workflow = Fixtures.workflow("order", w -> bank.step(w, "pay", Integer.class, (c, step) -> sql(c, ADD)));
+        for (String mode : List.of("refused", "late", "uncommitted")) {
+            openAccount();
+            boolean hasCommitted = !mode.equals("uncommitted");
+            var isDown = new AtomicReference<>(false);
+            Interceptor hook = call -> {
+                if (call.kind() != InterceptedCall.Kind.STEP || !isDown.get()) return null;
+                if (mode.equals("late")) List.copyOf(call.execution.host.works.values()).forEach(work -> work.abort(true));
+                throw new IllegalStateException("down");
+            };
+            try (Simulation simulation = Simulation.builder().interceptors(hook).add(workflow).open()) {
+                simulation.failStep("pay", "order", 1, hasCommitted, new IllegalStateException());
+                Run<String> run = Fixtures.start(simulation, workflow);
+                Fixtures.failure(ErrorCode.FAILED, run.result());
+                isDown.set(true);
+                get(run.retry());
+                assertEquals(hasCommitted ? "1" : "FAILED", Fixtures.caught(() -> get(run.result())), mode);
+            }
+            assertEquals(hasCommitted ? 1 : 0, sql(CENTS));
+        }
+    }
+
+    @Test
+    void anErrorOfTheDriverDoesNotFailACommittedStep() {
+        assertEquals("paid", pay(ONCE, "paid", (c, step) -> nextCommit.set((real, none) -> {
+            real.commit();
+            throw new NoClassDefFoundError();
+        })));
+    }
 }
