@@ -93,7 +93,8 @@ type BulkCount struct {
 	AsOf time.Time
 }
 
-// Count changes nothing. If a part of the fleet did not answer, it returns the rest with ErrUnavailable.
+// Count counts all that the filter selects, of which SelectIDs in Start may take fewer. It changes nothing.
+// If a part of the fleet did not answer, it returns the rest with ErrUnavailable.
 func (b Bulk) Count(ctx context.Context) (BulkCount, error) {
 	target, err := b.target()
 	if err != nil {

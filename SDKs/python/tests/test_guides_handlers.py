@@ -31,10 +31,9 @@ async def account(balance: int) -> int:
         return balance
 
     await flotilla.condition(lambda: closed.is_set() or flotilla.should_continue_as_new())
+    await flotilla.wait_for_handlers(stop=not closed.is_set())
     if not closed.is_set():
-        await flotilla.wait_for_handlers(stop=True)
         await flotilla.continue_as_new(balance)
-    await flotilla.wait_for_handlers()
     return balance
     # end snippet
 
@@ -140,3 +139,33 @@ async def test_an_error_chooses_the_delay(simulate):
 
     async with simulate([checkout], nodes=1) as node:
         assert await (await node.start(checkout)).result() >= 3600
+
+
+async def test_handlers_take_turns(simulate):
+    @flotilla.workflow
+    async def ledger() -> list[int]:
+        trace: list[int] = []
+
+        async def book(cents: int) -> int:
+            trace.append(cents)
+            await asyncio.sleep(3600)
+            trace.append(cents)
+            return cents
+
+        # snippet: turns
+        turn = asyncio.Lock()
+
+        @deposit.handle
+        async def add(cents: int) -> int:
+            async with turn:
+                return await book(cents)
+                # end snippet
+
+        await asyncio.sleep(86400)
+        return trace
+
+    async with simulate([ledger], nodes=1) as node:
+        run = await node.start(ledger)
+        for cents in (1, 2):
+            await run.start_update(deposit, cents)
+        assert await run.result() == [1, 1, 2, 2]

@@ -1,6 +1,7 @@
 package guides
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"testing"
@@ -49,6 +50,9 @@ func TestHandlersKeepABalance(t *testing.T) {
 		}
 		if err := flotilla.WaitForHandlers(w, flotilla.StopHandling()); err != nil {
 			return 0, err
+		}
+		if isClosed { // A handler may have closed it during the wait.
+			return balance, nil
 		}
 		return 0, flotilla.ContinueAsNew(w, balance)
 		// end snippet
@@ -138,4 +142,33 @@ func TestAnErrorChoosesItsDelay(t *testing.T) {
 		return err != nil && must(flotilla.Now(w)).Sub(w.Facts().StartedAt) >= 4*time.Hour, nil
 	})
 	equal(t, must(run.Result(ctx)), true)
+}
+
+func TestHandlersTakeTurns(t *testing.T) {
+	node, run := start(t, 0, func(w *flotilla.Context, digits int) (int, error) {
+		book := func(w *flotilla.Context, amount int) (int, error) {
+			before := digits
+			err := flotilla.Sleep(w, time.Hour)
+			digits = before*10 + amount
+			return digits, err
+		}
+		// snippet: turns
+		var line list.List // container/list
+		err := Deposit.Handle(w, func(w *flotilla.Context, amount int) (int, error) {
+			turn := line.PushBack(nil)
+			defer line.Remove(turn)
+			if err := flotilla.Condition(w, "turn", func() bool { return line.Front() == turn }); err != nil {
+				return 0, err
+			}
+			return book(w, amount)
+		})
+		// end snippet
+		equal(t, err, nil)
+		err = flotilla.Sleep(w, 24*time.Hour)
+		return digits, err
+	})
+	for amount := 1; amount <= 3; amount++ {
+		must(Deposit.Start(ctx, node, "order-17", amount))
+	}
+	equal(t, must(run.Result(ctx)), 123)
 }

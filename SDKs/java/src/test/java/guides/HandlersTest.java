@@ -23,6 +23,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
 
 /** The Java snippets on handlers, headers, interceptors and related features. See {@link StepsTest}. */
@@ -150,5 +151,34 @@ class HandlersTest extends Shop {
         long done = node.bulk().result("cancel-batch-7").join().done();
         long pruned = node.prune(Duration.ofDays(30)).join();
         assertEquals(List.of(1L, 1L, 0L), List.of(total, done, pruned));
+    }
+
+    @Test
+    void handlersTakeTurns() {
+        Run<String> run = start((order, w) -> {
+            var trace = new StringBuilder();
+            Consumer<String> pack = item -> {
+                trace.append(item);
+                w.sleep(Duration.ofHours(1));
+                trace.append(item);
+            };
+            // snippet: turns
+            List<Object> line = new ArrayList<>();
+            w.handle(ADD_ITEM, item -> {
+                Object turn = new Object();
+                line.add(turn);
+                try {
+                    w.await("turn", () -> line.get(0) == turn);
+                    pack.accept(item);
+                } finally {
+                    line.remove(turn);
+                }
+            });
+            // end snippet
+            w.sleep(Duration.ofDays(1));
+            return trace.toString();
+        });
+        for (String item : List.of("a", "b", "c")) run.signal(ADD_ITEM, item).join();
+        assertEquals("aabbcc", run.result().join());
     }
 }
