@@ -106,11 +106,11 @@ func (b *branch) resume() {
 	}
 	b.wake = make(chan struct{}, 1)
 	e.branches[b] = struct{}{}
-	go b.run()
+	go b.run(e)
 }
 
-func (b *branch) run() {
-	e := b.execution
+// run keeps e as a live argument, by which findLockWait recognizes the goroutine.
+func (b *branch) run(e *execution) {
 	defer func() {
 		delete(e.branches, b)
 		// A late reply must not schedule it.
@@ -124,6 +124,7 @@ func (b *branch) run() {
 		e.holder.Store(goroutine.ID())
 	}
 	b.code(b)
+	runtime.KeepAlive(e)
 }
 
 // park gives up the baton until b is scheduled. It does not return if the execution ends.

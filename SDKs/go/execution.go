@@ -26,9 +26,12 @@ type execution struct {
 	// holder is the goroutine that may make workflow calls, or 0.
 	holder                      atomic.Uintptr
 	isOver, isReplaying, isLong atomic.Bool
-	// passes counts the moves of the baton. The supervisor alone uses the two fields after it.
-	passes                  atomic.Uint64
-	seenPasses, blockedPass uint64
+	// passes counts the moves of the baton. The supervisor alone uses the field after it.
+	passes atomic.Uint64
+	watch  watch
+	// owesIdle is taken by whoever ends the turn: the baton's holder, or the supervisor.
+	owesIdle   atomic.Bool
+	hasHandled atomic.Bool
 
 	// The dispatcher shares these fields with the baton's holder.
 	mutex        sync.Mutex
@@ -167,7 +170,9 @@ func (e *execution) pass() {
 				idle.Options = []byte(`{"held":true}`)
 			}
 			e.write(idle)
-			e.session.conn.QueueBytes(e.out)
+			if e.owesIdle.Swap(false) {
+				e.session.conn.QueueBytes(e.out)
+			}
 			if e.out, e.isInTurn = e.out[:0], false; cap(e.out) > 4096 {
 				e.out = nil
 			}
@@ -219,6 +224,7 @@ func (e *execution) apply(f wire.Frame) {
 		e.spawn(e.scopes[0], false, runRoot)
 	case wire.Turn:
 		e.isInTurn = true
+		e.owesIdle.Store(true)
 		if e.atPatch != nil {
 			e.runnable, e.atPatch = append(e.atPatch, e.runnable...), nil
 		}
@@ -241,6 +247,7 @@ func (e *execution) apply(f wire.Frame) {
 			s := &scope{number: f.Call, parent: c.scope, origin: c.scope.origin, joins: f.Flags&wire.Joins != 0}
 			e.scopes[f.Call] = s
 			if c.listener != nil {
+				e.hasHandled.Store(true)
 				c.listener.enter(s, f)
 			} else {
 				c.enter(s)
@@ -292,17 +299,4 @@ func (e *execution) unwindNext() {
 		close(e.probe.done)
 	}
 	e.session.running.Done()
-}
-
-// reportIfBlocked warns once if the baton has not moved since the last call.
-func (e *execution) reportIfBlocked() {
-	e.mutex.Lock()
-	isHeld, passes := e.isHeld, e.passes.Load()
-	e.mutex.Unlock()
-	if isHeld && passes == e.seenPasses && passes != e.blockedPass {
-		e.blockedPass = passes
-		e.log(LevelWarning, "workflow code is blocked; it may wait only in workflow calls, "+
-			"so move channels, locks and I/O into a step")
-	}
-	e.seenPasses = passes
 }

@@ -23,3 +23,10 @@ func ForgetErrorsAfter(t *testing.T) {
 		registry.errors = before[:len(before):len(before)]
 	})
 }
+
+// WatchEvery sets the supervisor's interval for a test, which must not be parallel.
+func WatchEvery(t *testing.T, interval time.Duration) {
+	before := blockedAfter
+	blockedAfter = interval
+	t.Cleanup(func() { blockedAfter = before })
+}

@@ -15,8 +15,6 @@ import (
 const (
 	// logBacklog is how many of the library's records may wait for a slow logger. Further ones are dropped.
 	logBacklog = 4096
-	// blockedAfter is how long workflow code may hold the baton before it is reported.
-	blockedAfter = 3 * time.Second
 )
 
 // session is one handle of the library, in any role. It routes frames to requests, executions and work.
@@ -237,8 +235,9 @@ func (s *session) supervise() {
 		case f := <-s.logs:
 			s.logFrame(f)
 		case <-ticker.C:
+			var stacks goroutineStacks
 			for _, e := range s.openExecutions() {
-				e.reportIfBlocked()
+				e.reportIfBlocked(&stacks)
 			}
 		case err := <-s.conn.Lost():
 			// If CLOSED came first, its reason counts.

@@ -83,11 +83,14 @@ final class Execution {
     private boolean hasRunCode;
     private boolean isUnwinding;
     private volatile int handOvers;
+    /** The listener has ended the turn, so its holder may send nothing more. The monitor guards it. */
+    private boolean isStuck;
 
     // Only the link's listener uses these.
     private List<Frame> events = new ArrayList<>(2);
     private int watchedHandOvers;
     private int blockedSeconds;
+    private LockWatch lockWatch;
 
     Execution(Host host, Frame begin) {
         this.host = host;
@@ -134,11 +137,31 @@ final class Execution {
         Fiber fiber = running;
         blockedSeconds = fiber != null && handOvers == watchedHandOvers ? blockedSeconds + 1 : 0;
         watchedHandOvers = handOvers;
+        if (blockedSeconds > 0 && fiber != null) pauseIfStuck(fiber); else lockWatch = null;
         if (blockedSeconds != BLOCKED_SECONDS) return;
         var place = new Throwable("the workflow function is here");
         place.setStackTrace(fiber.thread.getStackTrace());
         host.log.write(Level.WARNING, "workflow '" + workflowId + "' has made no call for " + BLOCKED_SECONDS
                 + " seconds; move blocking code into a step", place);
+    }
+
+    /** The lock's owner is unknown. So only a run with handlers pauses, and not while one of its steps may hold the lock. */
+    private void pauseIfStuck(Fiber fiber) {
+        if (handlers == null || fibers.size() < 2) return;
+        if (host.works.values().stream().anyMatch(work -> work.frame.kind == Wire.ATTEMPT && work.frame.execution == number)) {
+            return;
+        }
+        LockWatch watch = lockWatch = lockWatch == null ? new LockWatch() : lockWatch;
+        String place = watch.look(fiber.thread);
+        if (place == null) return;
+        synchronized (this) {
+            if (running != fiber || handOvers != watchedHandOvers) return;
+            send(new Frame(Wire.MISMATCH).text("workflow code is stuck on a lock, which a waiting handler or branch cannot"
+                    + " release; use WorkflowContext.await instead of the lock at " + place));
+            send(new Frame(Wire.IDLE));
+            isStuck = true;
+        }
+        host.link.flushSoon();
     }
 
     // The holder's side.
@@ -306,7 +329,14 @@ final class Execution {
 
     void send(Frame frame) {
         frame.execution = number;
-        if (!isOver) host.link.enqueue(frame.encode());
+        if (isOver) return;
+        if (handlers == null) {
+            host.link.enqueue(frame.encode());
+            return;
+        }
+        synchronized (this) {
+            if (!isStuck) host.link.enqueue(frame.encode());
+        }
     }
 
     /**
