@@ -939,3 +939,55 @@ async def test_a_patch_still_raises_such_a_cancellation_in_a_run_of_an_earlier_v
         await redeploy(run, monkeypatch.undo)
         await run.signal(proceed, None)
         assert await run.result() is False
+
+
+async def test_the_check_before_a_deploy_reports_a_smaller_batch_in_a_handler():
+    effects, effect = recorder()
+
+    def release(size):
+        @flotilla.workflow
+        async def batching() -> None:
+            batch = []
+
+            @proceed.handle
+            async def add(item):
+                batch.append(item)
+                if len(batch) == size:
+                    await effect("".join(batch.pop(0) for _ in range(size)))
+
+            await finish.receive()
+
+        return batching
+
+    async with node_with(old := release(2), http="127.0.0.1:0") as node:
+        run = await node.start(old)
+        for item in "ab":
+            await run.signal(proceed, item)
+        await until(lambda: effects == ["ab"])
+        await until_waiting(run)
+        assert (await check_deploy([old], node.http_address))["checked"] == 1
+        with pytest.raises(UnsafeDeploy, match="may repeat a part"):
+            await check_deploy([release(1)], node.http_address)
+
+
+async def test_a_loop_over_a_set_may_register_a_handler_later_after_a_restart():
+    (effects, effect), order = recorder(), list("abc")
+
+    @flotilla.workflow
+    async def inviting() -> None:
+        for name in list(order):
+            await effect(name)
+            flotilla.Signal(name).handle(lambda text: effect(text))
+            await proceed.receive()
+
+    async with node_with(inviting) as node:
+        run = await node.start(inviting)
+        await run.signal("a", "thanks")
+        await until(lambda: "thanks" in effects)
+        await run.signal(proceed, None)
+        await until(lambda: "b" in effects)
+        await redeploy(run, lambda: order.append(order.pop(0)))
+        for _ in range(2):
+            await run.signal(proceed, None)
+        await result_of(run)
+    assert effects == ["a", "thanks", "b", "c"]

@@ -38,8 +38,14 @@ package struct HandledMessage<Value: Sendable>: Sendable {
     let key: StepKey
     let headers: [String: String]
 
+    var prefix: String { key.handlerPrefix }
+}
+
+extension StepKey {
     /// The calls of a handler are named after its message, so concurrent handlers cannot take each other's records.
-    var prefix: String { "\(key.name)[\(key.occurrence)]/" }
+    fileprivate var handlerPrefix: String { "\(name)[\(occurrence)]/" }
+
+    fileprivate var ownName: Substring { inHandler?.name ?? name.text[...] }
 }
 
 extension RunExecution {
@@ -112,7 +118,10 @@ extension RunExecution {
     /// An update stays unanswered if the run ends, because an operator's retry may finish its handler.
     private func noteInterruption(of message: StepKey, in box: Mailbox) {
         if let reply = recorded.messages?.messages[message]?.reply {
-            if reply.content.failure != nil { claim(RecordKey(.reply, message)) }
+            if reply.content.failure != nil {
+                claim(RecordKey(.reply, message))
+                state.withLock { $0.failures.noteRejection(byHandler: message.handlerPrefix) }
+            }
         } else if box.kind == .update {
             state.withLock { $0.handlers.unanswered.append(message) }
         }
@@ -129,6 +138,7 @@ extension RunExecution {
         else { return }
         let failure = WorkflowFailure(WorkflowError(.rejected, "the handler was cancelled before it had finished"))
         for message in state.withLock({ exchange(&$0.handlers.unanswered, with: []) }) {
+            state.withLock { $0.failures.noteRejection(byHandler: message.handlerPrefix) }
             submit(.message(.reply(address, message, .failure(failure))))
         }
     }
@@ -154,13 +164,16 @@ extension RunExecution {
         let dropped = state.withLock { state -> RecordKey? in
             if state.handlers.droppedSteps == nil {
                 let records = ["signal/", "update/"].flatMap(state.unclaimed.steps(startingWith:))
-                state.handlers.droppedSteps = Dictionary(grouping: records) { $0.key.inHandler?.name ?? "" }
+                state.handlers.droppedSteps = Dictionary(grouping: records) { $0.key.ownName }
             }
             guard state.handlers.droppedSteps?.isEmpty == false else { return nil }
             let own = step.key.inHandler
-            return state.handlers.droppedSteps?[own?.name ?? step.key.name.text[...]]?.first {
-                $0.key.inHandler?.message != own?.message && state.unclaimed.has($0)
-                    && !state.handlers.running.contains("\($0.key.inHandler?.message ?? "")/")
+            return state.handlers.droppedSteps?[step.key.ownName]?.first { record in
+                guard let message = record.key.inHandler?.message, message != own?.message else { return false }
+                // A loop over a set may have yet to register that handler.
+                let isDue =
+                    !state.matcher.hasJumps || state.handlers.waits.keys.contains { message.hasPrefix("\($0.text)[") }
+                return isDue && state.unclaimed.has(record) && !state.handlers.running.contains("\(message)/")
             }
         }
         guard let dropped, recorded.begunAt(of: step.key) == nil else { return }
@@ -168,6 +181,16 @@ extension RunExecution {
             "this code starts step \(step.key), and has not called the recorded step \(dropped.key)",
             remedy: "roll back, or guard the change with 'patched'",
             accepting: "starts the call, which repeats that step's effect if it has only moved")
+    }
+
+    /// Reports a step that a dry run would start after a changed call of its name. A handler's waits do not show that.
+    func noteSplitBatch(before step: RecordKey) {
+        let changed = state.withLock { state -> RecordKey? in
+            guard step.isEffect, !state.handlers.waits.isEmpty else { return nil }
+            return state.matcher.takenByPosition.values.map(\.record).filter { $0.key.ownName == step.key.ownName }.min()
+        }
+        guard let changed, recorded.begunAt(of: step.key) == nil else { return }
+        notes?.note(newCall: step, afterChanged: changed)
     }
 
     /// Pauses the run if a replay fails in an update's handler that had got further.

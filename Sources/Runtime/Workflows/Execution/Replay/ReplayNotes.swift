@@ -35,6 +35,11 @@ package final class ReplayNotes: Sendable {
         addition.withLock { $0 = $0 ?? text }
     }
 
+    func note(newCall call: RecordKey, afterChanged record: RecordKey) {
+        let text = "step \(call.key) would start, and may repeat a part of \(record.key), which had other arguments"
+        addition.withLock { $0 = $0 ?? text }
+    }
+
     func note(continuing step: RecordKey) {
         let text =
             "a call with other arguments would continue the unfinished step \(step.key), with its idempotency key"

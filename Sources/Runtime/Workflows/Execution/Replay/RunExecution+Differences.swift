@@ -394,6 +394,7 @@ extension RunExecution {
             for call in state.withLock({ $0.scheduler.unresolved }) {
                 try checkWait(for: call, until: .max)
                 if call.key.isContinuing { try checkContinuation() }
+                noteSplitBatch(before: call)
                 if call.key.isValue { try admit(value: call.key) }
                 if state.withLock({ $0.matcher.noteStart(of: call) }) { notes?.note(continuing: call) }
                 if let start = positionBeforeTimeouts { try checkTimeouts(of: call, since: start, hasEnded: false) }

@@ -414,4 +414,32 @@ import Testing
         }
         #expect(world.effects == ["ship failed", "ship"])
     }
+
+    @Test("a retry does not carry out an update that was rejected because its handler was cancelled")
+    func retryAfterCancelledHandler() async throws {
+        let workflow = Semantics.workflow { context in
+            let handler = MessageHandler.on(Self.withdraw) { amount in
+                try await world.step("hold", context, seconds: 30)
+                try await world.step("pay", context)
+                return amount
+            }
+            do {
+                try await context.withHandlers([handler]) {
+                    try await world.step("check", context, seconds: 10, failures: 1)
+                    try await context.waitForHandlers()
+                }
+            } catch {
+                try await context.sleep(for: .seconds(60))
+                throw error
+            }
+        }
+        try await play([workflow]) { simulation in
+            #expect(try await withdraw(5, simulation.node(1)) == "rejected 0")
+            await simulation.advance(by: .seconds(120))
+            try await simulation.control("run", .retry)
+            await simulation.advance(by: .seconds(120))
+            #expect(try await simulation.status() != .running)
+        }
+        #expect(world.effects.count { $0 == "hold" } <= 1 && !world.effects.contains("pay"))
+    }
 }
