@@ -11,6 +11,9 @@ static const struct cdashboard_file files[] = {
     {"style.css", (const char[]){
 #embed "web/style.css" suffix(, 0)
     }},
+    {"run.css", (const char[]){
+#embed "web/run.css" suffix(, 0)
+    }},
     {"icon.svg", (const char[]){
 #embed "web/icon.svg" suffix(, 0)
     }},
@@ -23,11 +26,17 @@ static const struct cdashboard_file files[] = {
     {"bulk.js", (const char[]){
 #embed "web/bulk.js" suffix(, 0)
     }},
+    {"children.js", (const char[]){
+#embed "web/children.js" suffix(, 0)
+    }},
     {"dialogs.js", (const char[]){
 #embed "web/dialogs.js" suffix(, 0)
     }},
     {"dom.js", (const char[]){
 #embed "web/dom.js" suffix(, 0)
+    }},
+    {"emits.js", (const char[]){
+#embed "web/emits.js" suffix(, 0)
     }},
     {"graph.js", (const char[]){
 #embed "web/graph.js" suffix(, 0)
@@ -35,11 +44,17 @@ static const struct cdashboard_file files[] = {
     {"graph-layout.js", (const char[]){
 #embed "web/graph-layout.js" suffix(, 0)
     }},
+    {"history.js", (const char[]){
+#embed "web/history.js" suffix(, 0)
+    }},
     {"jobs.js", (const char[]){
 #embed "web/jobs.js" suffix(, 0)
     }},
     {"main.js", (const char[]){
 #embed "web/main.js" suffix(, 0)
+    }},
+    {"navigation.js", (const char[]){
+#embed "web/navigation.js" suffix(, 0)
     }},
     {"objects.js", (const char[]){
 #embed "web/objects.js" suffix(, 0)
@@ -59,8 +74,20 @@ static const struct cdashboard_file files[] = {
     {"rates.js", (const char[]){
 #embed "web/rates.js" suffix(, 0)
     }},
+    {"row-details.js", (const char[]){
+#embed "web/row-details.js" suffix(, 0)
+    }},
+    {"rows.js", (const char[]){
+#embed "web/rows.js" suffix(, 0)
+    }},
     {"run.js", (const char[]){
 #embed "web/run.js" suffix(, 0)
+    }},
+    {"run-status.js", (const char[]){
+#embed "web/run-status.js" suffix(, 0)
+    }},
+    {"run-view.js", (const char[]){
+#embed "web/run-view.js" suffix(, 0)
     }},
     {"runs.js", (const char[]){
 #embed "web/runs.js" suffix(, 0)
@@ -73,6 +100,9 @@ static const struct cdashboard_file files[] = {
     }},
     {"timeline.js", (const char[]){
 #embed "web/timeline.js" suffix(, 0)
+    }},
+    {"values.js", (const char[]){
+#embed "web/values.js" suffix(, 0)
     }},
     {"versions.js", (const char[]){
 #embed "web/versions.js" suffix(, 0)

@@ -2,8 +2,7 @@
 
 import { ask, get, may, object, path, query } from "./api.js";
 import { offer } from "./dialogs.js";
-import { h } from "./dom.js";
-import { capital, runLink, text } from "./parts.js";
+import { button, capital, runLink, text } from "./parts.js";
 
 const [isOpen, isOwned] = [(run) => !run.finishedAt, (run) => ["running", "parked"].includes(run.status)];
 
@@ -16,15 +15,27 @@ const controls = {
   retry: [(run) => run.status === "failed", "Retries the run from the step that failed. Earlier results are kept."],
 };
 
-const button = (verb, onclick) => h("button", { type: "button", onclick, "data-key": verb }, capital(verb));
-
-/// Buttons for what this run's status and the role of whoever looks allow.
+/// Buttons for what this run's status and the role of whoever looks allow. Resume and Retry are beside their causes.
 export function actions(run) {
   const told = ["signal", "update"].filter((kind) => isOpen(run) && may(`POST /v1/workflows/{id}/${kind}s/{name}`));
-  const controlled = Object.entries(controls).filter(([verb, [isFor]]) => isFor(run) && may(`POST /v1/workflows/{id}/${verb}`));
-  return [...told.map((kind) => button(kind, () => tell(run, kind))),
-    ...controlled.map(([verb, [, says]]) => button(verb, () => control(run, verb, says)))];
+  return [...told.map((kind) => button(capital(kind), () => tell(run, kind))), ...["pause", "cancel", "terminate"].map((verb) => controlButton(run, verb))];
 }
+
+export function controlButton(run, verb) {
+  const [isFor, says] = controls[verb];
+  return isFor(run) && may(`POST /v1/workflows/{id}/${verb}`) && button(capital(verb), () => control(run, verb, says));
+}
+
+/// - effect: a sentence about what accepting does to this run.
+export const acceptButton = (run, effect) => may("POST /v1/workflows/{id}/resume") && button("Accept the change", () => offer({
+  title: `Accept the change for ${run.id}`,
+  says: [effect, " The run continues with the deployed code, including differences that are not reported yet. This cannot be undone."],
+  verb: "Accept and resume",
+  async run() {
+    const { id, status } = await ask("POST", path("workflows", run.id, "resume"), { body: object({ accept: "true" }) });
+    return `${id} is ${status}.`;
+  },
+}));
 
 const control = (run, verb, says) => offer({
   title: `${capital(verb)} ${run.id}`,
@@ -74,7 +85,7 @@ async function lastTold(run, kind) {
 }
 
 /// A button, for those who may.
-export const forkFrom = (run, event) => may("POST /v1/workflows/{id}/fork") && h("button", { type: "button", onclick: () => fork(run, event) }, "Fork from here");
+export const forkFrom = (run, event) => may("POST /v1/workflows/{id}/fork") && button("Fork from here", () => fork(run, event));
 
 const fork = (run, event) => offer({
   title: `Fork ${run.id} from ${event.name}`,

@@ -15,6 +15,10 @@ export class Digits {
   constructor(text) {
     this.text = text;
   }
+
+  toString() {
+    return this.text;
+  }
 }
 
 /// Who looks, by what "/v1/caller" said: {name, role, may}.
@@ -70,6 +74,8 @@ async function send(method, address, options) {
 }
 
 function parse(text) {
+  // A reviver makes parsing several times slower.
+  if (!/[\d.]{16}/.test(text)) return JSON.parse(text);
   return JSON.parse(text, (_, value, context) => {
     const isChanged = typeof value === "number" && context?.source && String(value) !== context.source;
     return isChanged && /\d{16}/.test(context.source.replace(".", "")) ? new Digits(context.source) : value;

@@ -35,14 +35,19 @@ function flat(children) {
 export function show(parent, ...next) {
   const wanted = flat(next).map((child) => (child instanceof Node ? child : document.createTextNode(child)));
   const keyed = new Map();
-  for (const child of parent.childNodes) if (keyOf(child)) keyed.set(keyOf(child), child);
+  const keys = new Set(wanted.map(keyOf));
+  // Unwanted elements go first. Moving the others past them would reset their focus and scroll positions.
+  for (const child of [...parent.childNodes].filter(keyOf)) {
+    if (keys.has(keyOf(child))) keyed.set(keyOf(child), child);
+    else child.remove();
+  }
   let place = parent.firstChild;
   for (const child of wanted) {
     const key = keyOf(child);
     const known = key ? keyed.get(key) : place && !keyOf(place) ? place : null;
     if (known && known.nodeName === child.nodeName) {
       if (known === place) place = place.nextSibling;
-      else parent.insertBefore(known, place);
+      else parent[parent.moveBefore ? "moveBefore" : "insertBefore"](known, place);
       update(known, child);
     } else {
       parent.insertBefore(child, place);
@@ -53,6 +58,16 @@ export function show(parent, ...next) {
     place.remove();
     place = rest;
   }
+}
+
+let redrawing = null;
+
+/// Has the page drawn again soon, from the data that it has.
+export function redraw() {
+  redrawing ??= setTimeout(() => {
+    redrawing = null;
+    document.dispatchEvent(new Event("flotilla-redraw"));
+  });
 }
 
 function keyOf(node) {

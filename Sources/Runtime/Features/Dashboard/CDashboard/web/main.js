@@ -44,6 +44,8 @@ async function open(event) {
   const { default: view } = await page.module();
   let isFirst = true;
   let rest = 1000;
+  let draw = null;
+  document.addEventListener("flotilla-redraw", () => draw?.(), { signal });
   while (!signal.aborted) {
     try {
       const loading = Promise.all([view.load(params, signal), identified]);
@@ -52,7 +54,9 @@ async function open(event) {
       if (signal.aborted) return;
       show(outage);
       rest = view.every(data);
-      show(content, h("div.page", { "data-key": page.path }, view.draw(data, params)));
+      const update = () => show(content, h("div.page", { "data-key": page.path }, view.draw(data, params)));
+      draw = view.around ? () => view.around(data, update) : update;
+      draw();
       if (isFirst && event?.type === "hashchange") scrollTo(0, 0);
       // So that it is read aloud, and the next key goes there.
       if (isFirst && isOther) content.focus({ preventScroll: true });

@@ -2,6 +2,7 @@
 //   load(params, signal)  asks the node for what it shows, and returns it
 //   draw(data, params)    makes elements of that
 //   every(data)           milliseconds until it is asked for again
+//   around(data, update)  optional: calls `update`, which changes the document
 //   showsProblems         true if it explains an outage itself
 // A page appears for those who may send the request that it `needs`.
 

@@ -15,16 +15,23 @@ const shapes = {
   neutral: "M6 2a4 4 0 1 0 0 8 4 4 0 0 0 0-8",
   queued: "M1.5 2.5h9M1.5 6h9M1.5 9.5h5",
   retrying: "M2 3.5A4.7 4.7 0 1 1 1.5 7.5M1.5 1v3h3",
+  waiting: "M6 1a5 5 0 1 0 0 10A5 5 0 0 0 6 1M6 3.8V6l1.5 1",
+  message: "M1 2h10v8H1zM1.5 3 6 6.5 10.5 3",
   warning: "M6 1 11.5 11H.5zM6 4.5v3M6 9v.5",
 };
 
-export const statuses = Object.keys(shapes).filter((name) => !["neutral", "queued", "retrying", "warning"].includes(name));
+export const statuses = Object.keys(shapes).filter((name) => !["neutral", "queued", "retrying", "waiting", "message", "warning"].includes(name));
 
 export const icon = (name) =>
   h("svg.icon", { viewBox: "0 0 12 12", "aria-hidden": "true" }, h("path", { d: shapes[name] ?? shapes.parked }));
 
 /// A status by shape, colour and word.
 export const badge = (status, word = status) => h("span.badge", { "data-status": status }, icon(status), word);
+
+export const button = (label, onclick) => h("button", { type: "button", onclick, "data-key": label }, label);
+
+export const checkbox = (label, checked, change) =>
+  h("label.pick", { "data-key": label }, h("input", { type: "checkbox", checked, onchange: ({ target }) => change(target.checked) }), label);
 
 export const runLink = (id, text = id) => h("a.id", { href: `#/run/${encodeURIComponent(id)}` }, text);
 
