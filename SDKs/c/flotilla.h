@@ -142,6 +142,7 @@ enum flotilla_frame_kind {
     FLOTILLA_FRAME_FIX_INPUT = 46,
     FLOTILLA_FRAME_CANCEL_CHILD = 47,
     FLOTILLA_FRAME_AWAIT_HANDLERS = 48,
+    FLOTILLA_FRAME_TRANSCRIPT = 49,
     /* Calls that open scopes. */
     FLOTILLA_FRAME_BRANCH = 50,
     FLOTILLA_FRAME_TIMEOUT = 51,
@@ -159,6 +160,8 @@ enum flotilla_frame_kind {
     FLOTILLA_FRAME_SERVICE_LOG = 66,
     FLOTILLA_FRAME_QUEUED = 67,
     FLOTILLA_FRAME_STARTED = 68,
+    /* Further calls. */
+    FLOTILLA_FRAME_CLOSE_STREAM = 80,
     /* From the library. */
     FLOTILLA_FRAME_READY = 100,
     FLOTILLA_FRAME_LOG = 101,

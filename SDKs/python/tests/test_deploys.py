@@ -963,7 +963,7 @@ async def test_the_check_before_a_deploy_reports_a_smaller_batch_in_a_handler():
         run = await node.start(old)
         for item in "ab":
             await run.signal(proceed, item)
-        await until(lambda: effects == ["ab"])
+        await until(lambda: asyncio.sleep(0, effects == ["ab"]))
         await until_waiting(run)
         assert (await check_deploy([old], node.http_address))["checked"] == 1
         with pytest.raises(UnsafeDeploy, match="may repeat a part"):
@@ -983,11 +983,11 @@ async def test_a_loop_over_a_set_may_register_a_handler_later_after_a_restart():
     async with node_with(inviting) as node:
         run = await node.start(inviting)
         await run.signal("a", "thanks")
-        await until(lambda: "thanks" in effects)
+        await until(lambda: asyncio.sleep(0, "thanks" in effects))
         await run.signal(proceed, None)
-        await until(lambda: "b" in effects)
+        await until(lambda: asyncio.sleep(0, "b" in effects))
         await redeploy(run, lambda: order.append(order.pop(0)))
         for _ in range(2):
             await run.signal(proceed, None)
-        await result_of(run)
+        await run.result(timeout=30)
     assert effects == ["a", "thanks", "b", "c"]

@@ -35,6 +35,8 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
     private var answerCount: UInt64 = 0
     private var interruption: HTTPOrigin.Interruption?
     private var watcher: (@Sendable (HTTPOrigin.Interruption) -> Void)?
+    /// The sender of a response in parts, while the client does not read.
+    private var blockedSender: Promise<Void>?
 
     init(_ stream: TCPStream, limits: HTTPServerLimits, server: HTTPServerCore, isBeyondLimit: Bool = false) {
         self.stream = stream
@@ -92,6 +94,25 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
         write(HTTPResponseWriter.checked(response), keepAlive: keepAlive, isHead: isHead)
         guard keepAlive else { return finish() }
         goOn()
+    }
+
+    /// Writes a part of a response. The sender must `watch` the request, because a closed connection does not wake it.
+    func writePart(_ bytes: [UInt8], _ isWritable: Promise<Void>) {
+        guard case .handling = state else { return }
+        stream.write(bytes.span.bytes)
+        if stream.isWriteQueueFull {
+            blockedSender = isWritable
+            timer?.set(after: limits.idleTimeout)
+        } else {
+            isWritable.fulfill(())
+        }
+    }
+
+    func endParts() {
+        parser.releaseBody()
+        watcher = nil
+        guard case .handling = state else { return }
+        if blockedSender == nil { finish() } else { close() }
     }
 
     /// Closes, since the request that is being handled gets no answer. On the loop.
@@ -174,6 +195,7 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
             fail(HTTPProblem(408, "the request took too long to arrive"))
         case (.reading, .betweenRequests): finish()
         case (.waitingToWrite, _): close()
+        case (.handling, _) where blockedSender != nil: close()
         case (.handling, _), (.finishing, _), (.closed, _): break
         }
     }
@@ -232,6 +254,10 @@ final class HTTPConnection: TCPStreamDelegate, @unchecked Sendable {
     }
 
     func streamIsWritable() {
+        if let sender = blockedSender.take() {
+            timer?.clear()
+            sender.fulfill(())
+        }
         if case .waitingToWrite = state { goOn() }
     }
 

@@ -17,6 +17,8 @@ public struct HTTPRequest: Sendable {
     package var peerCertificate: PeerCertificate?
     /// Nil if the request did not come from a server's socket.
     package var origin: HTTPOrigin?
+    /// False for HTTP/1.0, which some reverse proxies speak by default.
+    var acceptsChunks = true
 
     public init(
         method: String, path: String, segments: [String] = [],
@@ -57,6 +59,8 @@ public struct HTTPResponse: Sendable {
     public var status: Int
     public var headers: [(name: String, value: String)]
     public var body: [UInt8]
+    /// Returns further parts of the body, and then nil. An error cuts the connection, so that the client sees no end.
+    package var nextPart: (@Sendable () async throws -> [UInt8]?)?
 
     public init(status: Int, headers: [(name: String, value: String)] = [], body: [UInt8] = []) {
         self.status = status

@@ -138,7 +138,7 @@ final class HTTPRequestParser {
             cString: http_method_str(http_method(rawValue: UInt32(parser.pointee.method))))
         do throws(HTTPProblem) {
             let target = try HTTPTarget(self.target, method: method)
-            let request = HTTPRequest(
+            var request = HTTPRequest(
                 method: method, path: target.path, segments: target.segments, query: target.query,
                 headers: headers.map {
                     (
@@ -146,6 +146,7 @@ final class HTTPRequestParser {
                         String(decoding: $0.value, as: UTF8.self)
                     )
                 }, body: body)
+            request.acceptsChunks = parser.pointee.http_minor > 0
             reset()
             return .request(request, keepAlive: keepAlive)
         } catch {

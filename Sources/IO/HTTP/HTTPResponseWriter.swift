@@ -6,13 +6,16 @@ enum HTTPResponseWriter {
     /// Status line and headers.
     /// - Parameter time: now, for the Date header.
     static func head(
-        of response: HTTPResponse, keepAlive: Bool, time: WallTime
+        of response: HTTPResponse, keepAlive: Bool, isChunked: Bool = false, time: WallTime
     ) -> [UInt8] {
         var text = "HTTP/1.1 \(response.status) \(reason(response.status))\r\n"
         for (name, value) in response.headers where !isOurs(name) {
             text += "\(name): \(value)\r\n"
         }
-        if allowsBody(response.status) { text += "Content-Length: \(response.body.count)\r\n" }
+        if isChunked { text += "Transfer-Encoding: chunked\r\n" }
+        if allowsBody(response.status), response.nextPart == nil {
+            text += "Content-Length: \(response.body.count)\r\n"
+        }
         text += "Date: \(date(time))\r\n"
         text += keepAlive ? "Connection: keep-alive\r\n\r\n" : "Connection: close\r\n\r\n"
         return Array(text.utf8)

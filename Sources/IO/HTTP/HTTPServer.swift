@@ -77,6 +77,7 @@ public final class HTTPServer: Sendable {
             for await work in core.work {
                 let isStarted = group.addTaskUnlessCancelled { [handler, loop = core.loop] in
                     let response = await handler(work.request)
+                    guard response.nextPart == nil else { return await work.sendInParts(response) }
                     // Its cancellation comes before that of the connections, all of which are to end unanswered.
                     let isCancelled = Task.isCancelled
                     loop.execute { isCancelled ? work.connection.abandon() : work.connection.respond(response) }

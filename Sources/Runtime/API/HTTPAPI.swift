@@ -25,8 +25,10 @@ package struct HTTPAPI: Sendable {
 
     /// Answers one request, and turns every error into a response.
     package func respond(to request: HTTPRequest) async -> HTTPResponse {
-        guard request.prefersVerbatim else { return await answer(request) }
-        return await WorkflowJSON.$isVerbatim.withValue(true) { await answer(request) }
+        let response =
+            request.prefersVerbatim
+            ? await WorkflowJSON.$isVerbatim.withValue(true) { await answer(request) } : await answer(request)
+        return StreamPath(request) == .withToken ? access.browsers.sharing(response, with: request) : response
     }
 
     private func answer(_ request: HTTPRequest) async -> HTTPResponse {

@@ -61,8 +61,10 @@ package final class HTTPFront: Sendable {
                     if request.path == "/health/ready", request.query("client") == nil { state.lastProbe = loop.now }
                     return state.phase
                 }
-                if let refusal = refusal(of: request, in: phase, name) { return refusal }
-                return await answer(request, state, respond)
+                return await EventConnection.respond(to: request) { request in
+                    if let refusal = refusal(of: request, in: phase, name) { return refusal }
+                    return await answer(request, state, respond)
+                }
             }
             return HTTPFront(loop, server, state)
         } catch {

@@ -55,6 +55,7 @@ package enum HistoryJSON {
         }
         addTime("time", event.recordedAt)
         if let fingerprint = event.fingerprint { object["fingerprint"] = .string(String(fingerprint, radix: 16)) }
+        object["errors"] = event.errors.map { .array($0.map { WorkflowJSON.document($0.payload) }) }
         switch event.detail {
         case .step(let owner, let epoch, let attempt, let duration):
             object["owner"] = WorkflowJSON.number(owner.rawValue)
@@ -74,7 +75,14 @@ package enum HistoryJSON {
             object["deadline"] = WorkflowJSON.time(deadline)
             if let firedAt { addTime("firedAt", firedAt) }
             return .object(object)
-        case .checkpoint: break
+        case .checkpoint:
+            object["retraction"] = event.isRetraction.map(JSONText.bool)
+            object["source"] = event.source.map { source in
+                .object([
+                    "step": .string(source.step.name.text), "occurrence": WorkflowJSON.number(source.step.occurrence),
+                    "first": WorkflowJSON.number(source.first),
+                ])
+            }
         case .message(_, let sender, let failure):
             object["sender"] = .string(sender)
             if let headers = event.headers { object["headers"] = WorkflowJSON.document(headers.payload) }

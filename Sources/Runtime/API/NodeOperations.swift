@@ -60,6 +60,9 @@ package protocol NodeOperations: Sendable {
     func streamWorkflow(
         _ id: String, namespace: String, stream: String, after: String?, limit: Int, wait: Duration
     ) async throws -> WorkflowStreamPage?
+    func createStreamToken(for id: String, lifetime: Duration) async throws -> StreamToken
+    /// - Throws: 401 unless the token is valid for the request's run.
+    func read(_ request: ReadStream, token: String) async throws -> WorkflowStreamPage
     /// - Parameter newID: nil for a new one.
     /// - Returns: the new run, and whether this call started it.
     func forkWorkflow(

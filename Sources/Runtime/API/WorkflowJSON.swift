@@ -2,7 +2,7 @@ import FlotillaIO
 import FlotillaRaft
 package import FlotillaRuns
 package import FlotillaValues
-package import FlotillaWorkflows
+import FlotillaWorkflows
 
 /// Workflows as the HTTP interface shows them. Times are RFC 3339 in UTC.
 package enum WorkflowJSON {
@@ -123,19 +123,6 @@ package enum WorkflowJSON {
                     ])
                 }),
             "next": page.next.map(number) ?? .null,
-        ])
-    }
-
-    package static func value(_ page: WorkflowStreamPage) -> JSONText {
-        .object([
-            "events": .array(
-                page.events.map { event in
-                    .object([
-                        "position": .string(event.position), "recordedAt": time(event.recordedAt),
-                        "value": document(event.value),
-                    ])
-                }),
-            "next": page.next.map(JSONText.string) ?? .null, "ended": .bool(page.hasEnded),
         ])
     }
 

@@ -135,6 +135,15 @@ extension WorkflowClient {
         }
     }
 
+    /// Creates a token with which a browser reads the streams of one run. See `NodeConfiguration.allowedOrigins`.
+    /// - Parameter lifetime: at most 24 hours.
+    /// - Throws: `WorkflowError` with `notFound`, `invalidInput`, `unavailable` or `stopped`.
+    public func streamToken(for id: String, expiresIn lifetime: Duration = StreamToken.standardLifetime) async throws
+        -> StreamToken
+    {
+        try await perform(Requests.CreateStreamToken(id: id, lifetime: lifetime))
+    }
+
     /// Starts a new run from a copy of another run's history, up to but excluding a step.
     ///
     /// The new run executes that step and everything after it with the currently deployed code. The source run is not

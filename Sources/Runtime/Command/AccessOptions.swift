@@ -12,6 +12,7 @@ enum AccessOptions {
             "audit-log", "FILE",
             "log denied requests and operators' changes to this file, as JSON lines (default: none)"),
         allowHost,
+        .value("allow-origin", "ORIGIN,...", "sites whose pages may read streams with a stream token (default: none)"),
         .flag("open-metrics", "serve /metrics without authentication"),
         .value("jwks", "FILE", "accept JSON Web Tokens (JWT) signed by the keys in this JWK Set"),
         .value("issuer", "URL", "with --jwks: the required issuer (iss claim)"),
@@ -29,6 +30,12 @@ enum AccessOptions {
 
     static func apply(_ options: ParsedOptions, to configuration: inout NodeConfiguration) throws(UsageError) {
         configuration.allowedHosts = try hosts(options)
+        if let origins = options.string("allow-origin")?.split(whereSeparator: ", ".contains).map(String.init) {
+            if let problem = BrowserGuard.problem(withOrigins: origins) {
+                throw options.fail("--allow-origin: \(problem)")
+            }
+            configuration.allowedOrigins = origins
+        }
         configuration.auditLog = options.string("audit-log")
         configuration.showsMetrics = options.has("open-metrics")
         guard let keys = options.string("jwks") else {

@@ -125,6 +125,7 @@ final class HostLink: Sendable {
             own.chosenBackoff = delay
             error = own
         }
+        if case .step(_, let step, _) = origin { step.heart.errorStack = ErrorJSON.stack(in: answer.payload) }
         var isPermanent = answer.flags.contains(.permanent)
         if case .step(_, let step, _) = origin, let problem = step.heart.permanentProblem {
             isPermanent = isPermanent || WorkflowFailure(error).message.contains(problem.prefix(100))

@@ -20,7 +20,8 @@ final class NodeAccess: Sendable {
         control.trustsUnnamed = configuration.certificates?.acceptsPlain ?? false
         control.browsers = BrowserGuard(
             hosts: configuration.allowedHosts,
-            isLoopbackOnly: configuration.certificates == nil && !configuration.allowsInsecureListening)
+            isLoopbackOnly: configuration.certificates == nil && !configuration.allowsInsecureListening,
+            origins: configuration.allowedOrigins)
         control.showsMetrics = configuration.showsMetrics
         control.issuer = configuration.tokenIssuer.map {
             OutsideIssuer(

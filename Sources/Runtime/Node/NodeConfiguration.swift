@@ -78,6 +78,8 @@ public struct NodeConfiguration: Sendable {
     /// A node that has no `certificates` and listens on loopback refuses other names, which prevents DNS rebinding.
     /// Any other node does so if this list is not empty.
     public var allowedHosts: [String] = []
+    /// The origins whose pages may read streams with a `StreamToken`, such as "https://shop.example", or "*" for all.
+    public var allowedOrigins: [String] = []
     /// How long a node can be unreachable before its runs fail over to other nodes.
     public var executorFailureTimeout: Duration = .seconds(1)
     /// How long a stopping node tries to hand over leadership and workflows before it stops anyway.

@@ -31,7 +31,9 @@ public struct TokenIssuer: Hashable, Sendable {
 extension NodeConfiguration {
     /// What can be known before anybody comes with a token.
     func validateAccess() throws(NodeError) {
-        if let problem = BrowserGuard.problem(with: allowedHosts) { throw NodeError(.invalidConfiguration, problem) }
+        if let problem = BrowserGuard.problem(with: allowedHosts) ?? BrowserGuard.problem(withOrigins: allowedOrigins) {
+            throw NodeError(.invalidConfiguration, problem)
+        }
         if let tokenIssuer {
             guard certificates != nil else {
                 throw NodeError(

@@ -192,6 +192,7 @@ extension StepKey {
         guard InnerKey.isInner(self) else { return false }
         return self == .fingerprintSalt || name.text.utf8.starts(with: Self.fixedPrefix.utf8) || self == .ignoredInput
             || self == .joiningSagas || isWritePositions || self == StartFacts.key
+            || isTranscript || self == .movedTranscripts
             || self == Run.baselineKey || name == Run.droppedRecordsName
             || name.text.utf8.starts(with: Self.parentPrefix.utf8) || ReplayMarker(self) != nil
     }

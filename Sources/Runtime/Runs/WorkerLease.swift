@@ -89,7 +89,8 @@ extension Run {
     /// A run that its worker has not begun is unpinned, because that worker may have been the last of its build.
     mutating func endLease() {
         let hasBegun =
-            steps.count + attempts.count + timers.count + checkpoints.count + progress.count > 0
+            attempts.count + timers.count + checkpoints.count + progress.count > 0
+            || steps.count > (lease?.hasPinned == true ? transcriptRecords.count : 0)
             || messages?.asks.count ?? 0 > 0 || hasUndeliveredMessages
         let isPinned = lease?.hasPinned != true || hasBegun || hasOutdatedExecution || status.isFinished
         dispatch = Dispatch(build: isPinned ? build : nil).unlessEmpty

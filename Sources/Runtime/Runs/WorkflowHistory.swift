@@ -84,6 +84,11 @@ public struct WorkflowEvent: Hashable, Codable, Sendable {
     package var fingerprint: UInt64? = nil
     /// The headers of a message. Nil without values.
     package var headers: RunHeaders? = nil
+    /// The attempt that has emitted a value of a stream, or that is retracted.
+    package var source: StreamRecord.Source? = nil
+    package var isRetraction: Bool? = nil
+    /// The errors of a step's attempts. Nil without values.
+    package var errors: [AttemptError]? = nil
     /// The kind of the event, and the data that is specific to that kind.
     public var detail: Detail
 
@@ -126,6 +131,13 @@ extension WorkflowHistory {
         self.next = next
         if withValues, !run.status.isFinished { startedCalls = StartedCall.all(of: run) }
     }
+}
+
+/// A payload with the number, the error and the stack of a failed attempt.
+package struct AttemptError: Hashable, Codable, Sendable {
+    @Base64 package var payload: [UInt8]
+
+    package init(payload: [UInt8]) { self.payload = payload }
 }
 
 /// A step or a wait that the history does not list as an event yet.

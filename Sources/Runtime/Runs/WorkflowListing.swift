@@ -218,7 +218,7 @@ public struct WorkflowDescription: Hashable, Codable, Sendable {
         earlierSteps = run.archivedStepCount
         let found = run.warnings
         warnings = found.isEmpty ? nil : found
-        steps = run.steps.members.filter { !$0.key.isReplayState }.map { key, step in
+        steps = run.steps.members.filter { !$0.key.isReplayState && !$0.key.isNote }.map { key, step in
             Step(
                 name: key.name.text, occurrence: key.occurrence, value: step.value,
                 epoch: step.epoch, recordedAt: step.recordedAt, owner: step.owner, attempt: Int(step.effort.attempt),

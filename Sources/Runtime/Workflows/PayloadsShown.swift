@@ -29,6 +29,7 @@ extension WorkflowHistory {
         shown.headers = headers?.shown(by: codec)
         for (index, event) in events.enumerated() {
             shown.events[index].headers = event.headers?.shown(by: codec)
+            shown.events[index].errors = event.errors?.map { AttemptError(payload: codec.shown($0.payload)) }
             shown.events[index].value = event.value.map {
                 event.detail == .checkpoint ? codec.shownCheckpoint($0) : codec.shown($0)
             }

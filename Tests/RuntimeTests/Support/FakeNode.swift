@@ -194,6 +194,14 @@ final class FakeNode: NodeOperations, ScheduleOperations, ObjectOperations {
         return WorkflowStreamPage(events: [event], next: next, hasEnded: false)
     }
 
+    func createStreamToken(for id: String, lifetime: Duration) async throws -> StreamToken {
+        StreamToken(path: "/v1/workflows/\(id)/tokens/t/stream", expiresAt: lifetime.clampedNanoseconds)
+    }
+
+    func read(_ request: ReadStream, token: String) async throws -> WorkflowStreamPage {
+        WorkflowStreamPage(events: [], next: request.after, hasEnded: true)
+    }
+
     func callObject(
         _ object: String, _ key: String, _ method: String, input: JSONText, callID: String?, wait: Duration
     ) async throws -> (id: String, answer: ObjectCall.Answer?) { (callID ?? "-", nil) }

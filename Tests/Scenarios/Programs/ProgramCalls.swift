@@ -138,7 +138,12 @@ extension ProgramExecution {
         case .checkpoint:
             try await context.checkpoint("shared", Payload(name))
             return try await context.checkpoint("shared", as: Payload.self)?.text ?? "none"
-        case .emit: try await context.emit(name)
+        case .emit:
+            try await context.emit(name)
+            if program.number.isMultiple(of: 3) { try await context.closeStream() }
+            let transcript = context.transcript("emitted", of: String.self)
+            try await transcript.append([name])
+            return "\(try await transcript.read().count)"
         case .attributes:
             try await context.setAttributes(["last": name])
             return try await context.attributes["last"] ?? "none"

@@ -7,12 +7,15 @@ package import FlotillaIO
 package struct BrowserGuard: Sendable {
     private let hosts: Set<String>
     private let checksHost: Bool
+    private let origins: Set<String>
 
     /// - Parameters:
     ///   - hosts: the names by which the server is reached, beside localhost and IP addresses.
     ///   - isLoopbackOnly: the server has no TLS, and relies on being unreachable. Otherwise `Host` is checked only
     ///     if there are `hosts`.
-    package init(hosts: [String] = [], isLoopbackOnly: Bool = true) {
+    ///   - origins: the sites whose pages may read streams with a token.
+    package init(hosts: [String] = [], isLoopbackOnly: Bool = true, origins: [String] = []) {
+        self.origins = Set(origins.map(Self.origin))
         self.hosts = Set(hosts.map(Self.name))
         checksHost = isLoopbackOnly || !hosts.isEmpty
     }
@@ -23,6 +26,31 @@ package struct BrowserGuard: Sendable {
             host.isEmpty || !host.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-._".contains($0)) }
         }
         return odd.map { "'\($0)' is not a host name: give one such as flotilla.example, without scheme and port" }
+    }
+
+    package static func problem(withOrigins origins: [String]) -> String? {
+        let odd = origins.first { given in
+            let parts = origin(given).split(separator: "/", omittingEmptySubsequences: false)
+            let isOrigin = parts.count == 3 && parts[0].hasSuffix(":") && parts[1].isEmpty && !parts[2].isEmpty
+            return given != "*" && !(isOrigin && parts[2].allSatisfy { $0.isASCII && !"*?#@ ".contains($0) })
+        }
+        return odd.map { "'\($0)' is not an origin: give one such as https://shop.example, without a path, or *" }
+    }
+
+    /// Lets the request's page read a response, if its origin is allowed (CORS).
+    func sharing(_ response: HTTPResponse, with request: HTTPRequest) -> HTTPResponse {
+        let response = response.with("Vary", "Origin")
+        guard let origin = request.header("origin"), origins.contains(origin) || origins.contains("*") else {
+            return response
+        }
+        return response.with("Access-Control-Allow-Origin", origin)
+    }
+
+    /// A browser sends its origin in lower case, without a final slash or the default port.
+    private static func origin(_ given: String) -> String {
+        let text = given.lowercased().dropLast(given.hasSuffix("/") ? 1 : 0)
+        let port = text.hasPrefix("https:") ? ":443" : ":80"
+        return String(text.dropLast(text.hasSuffix(port) ? port.count : 0))
     }
 
     /// - Parameter need: of the request's route; nil if it has none.

@@ -48,6 +48,7 @@ extension Schema {
         "timeNanoseconds?": .whole, "firedAtNanoseconds?": .whole,
         "sender?": .text, "principal?": .text, "message?": .whole, "bytes?": .whole, "value?": .any,
         "failure?": failure, "fingerprint?": .text, "headers?": .map(.text),
+        "source?": ["step": .text, "occurrence": .whole, "first": .whole], "retraction?": .flag, "errors?": .list(.any),
     ]
 
     static let cluster = Schema.named(

@@ -3,7 +3,7 @@ import FlotillaRuns
 import FlotillaValues
 import FlotillaWorkflows
 
-/// Signals, updates, queries, awakeables and streams.
+/// Signals, updates, queries and awakeables.
 enum MessageRoutes {
     private static let update: Schema = [
         "id": .text, "workflow": .text, "status": .choice(["accepted", "completed", "rejected"]), "output?": .any,
@@ -83,16 +83,6 @@ enum MessageRoutes {
             try await call.node.heartbeat(call[0])
             return .done
         },
-        Route(
-            "GET /v1/workflows/{id}/stream", .reader, "followStream",
-            "Returns the events that a run emits, as server-sent events if the client accepts them.", shard: .run,
-            query: WorkflowRoutes.page + ["stream?": .text, "after?": .text, "wait?": .duration],
-            answers: [
-                200: .jsonOrEvents([
-                    "events": .list(["position": .text, "recordedAt": .moment, "value": .any]),
-                    "next": .orNull(.text), "ended": .flag,
-                ]), 204: .nothing,
-            ], handler: stream),
     ]
 
     private static func response(_ outcome: UpdateOutcome?, to updateID: String, of id: String) -> HTTPResponse {
@@ -122,39 +112,5 @@ enum MessageRoutes {
         case _?: break
         }
         throw .badRequest(#"reject is a text, or an object such as {"type": "CardDeclined", "message": "no money"}"#)
-    }
-
-    /// See https://html.spec.whatwg.org/multipage/server-sent-events.html.
-    private static func stream(_ call: Call) async throws -> HTTPResponse {
-        let request = call.request
-        // A client of server-sent events names its last event when it reconnects.
-        let seen = request.wantsEvents ? request.header("last-event-id").flatMap { $0.isEmpty ? nil : $0 } : nil
-        func read(after: String?) async throws -> WorkflowStreamPage {
-            try call.found(
-                await call.node.streamWorkflow(
-                    call[0], namespace: call.namespace, stream: request.text("stream") ?? WorkflowStreams.standard,
-                    after: after, limit: call.limit, wait: call.wait(default: HTTPAPI.streamWaitDefault)))
-        }
-        let after = seen ?? request.text("after")
-        let page: WorkflowStreamPage
-        var gap = ""
-        do {
-            page = try await read(after: after)
-        } catch let error as WorkflowError where error.code == .invalidPage && request.wantsEvents {
-            // A browser would neither show an error nor reconnect after it.
-            guard after.map({ StreamPosition($0) != nil }) ?? true else { throw error }
-            (page, gap) = (
-                try await read(after: (after ?? "") + StreamPosition.skipMark), "event: dropped\ndata: {}\n\n"
-            )
-        }
-        guard request.wantsEvents else { return .json(WorkflowJSON.value(page).bytes) }
-        // 204 tells such a client not to reconnect.
-        guard !page.hasEnded || !page.events.isEmpty else { return .done }
-        var text = "retry: 100\n\n" + gap + (page.events.isEmpty ? ": nothing yet\n\n" : "")
-        for event in page.events {
-            text += "id: \(event.position)\ndata: "
-            text += String(decoding: WorkflowJSON.document(event.value).bytes, as: UTF8.self) + "\n\n"
-        }
-        return .text(text, contentType: "text/event-stream").with("Cache-Control", "no-store")
     }
 }

@@ -11,7 +11,8 @@ package struct RouteTable: Sendable {
     /// - Parameter features: the routes beside those of workflows, the fleet and the node.
     package init(features: [Route] = []) {
         let routes =
-            WorkflowRoutes.all + MessageRoutes.all + FleetRoutes.all + TokenRoutes.all + RecoveryRoutes.all
+            WorkflowRoutes.all + MessageRoutes.all + StreamRoutes.all + FleetRoutes.all + TokenRoutes.all
+            + RecoveryRoutes.all
             + NodeRoutes.all + features
         self.routes = routes
         byLength = Dictionary(grouping: routes.indices) { routes[$0].parts.count }

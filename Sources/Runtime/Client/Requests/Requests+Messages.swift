@@ -167,4 +167,17 @@ extension Requests {
                 ReadStream(id: id, stream: stream, after: after, limit: 100, timeout: wait), on: id)
         }
     }
+
+    struct CreateStreamToken: WorkflowRequest {
+        static let routes = ["createStreamToken"]
+        var id: String
+        var lifetime: Duration
+
+        var subject: String? { id }
+        var isRepeatable: Bool { true }
+
+        func perform(on node: some ServingNode) async throws -> StreamToken {
+            try await node.streamToken(for: id, lifetime: lifetime)
+        }
+    }
 }

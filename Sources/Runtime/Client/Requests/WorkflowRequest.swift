@@ -42,6 +42,7 @@ package protocol ServingNode: Sendable {
     var router: WorkflowRouter { get }
     /// Adds the reason why the cluster of a run does not answer.
     func explaining(_ error: WorkflowError, of id: String) async -> WorkflowError
+    func streamToken(for id: String, lifetime: Duration) async throws -> StreamToken
 }
 
 package enum Requests {
@@ -49,7 +50,7 @@ package enum Requests {
         Start.self, Failure.self, Describe.self, Checkpoints.self, History.self, Control.self, Fork.self, Prune.self,
         PruneFinished.self, List.self, Count.self, Versions.self, Move.self, Unregister.self,
         Signal.self, Update.self, Query.self, Complete.self, Heartbeat.self, Stream.self,
-        UpdateResult.self, LatestCheckpoint.self,
+        UpdateResult.self, LatestCheckpoint.self, CreateStreamToken.self,
         CreateSchedule.self, DescribeSchedule.self, ListSchedules.self, ChangeSchedule.self, DeleteSchedule.self,
         CallObject.self, ReadObject.self,
         SetQueue.self, ReadQueue.self, ListQueues.self, DeleteQueue.self, Requeue.self,

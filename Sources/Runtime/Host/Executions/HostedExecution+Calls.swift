@@ -28,6 +28,8 @@ extension HostedExecution {
         case .checkpoint, .latest, .emit, .setAttributes, .attributes: reply.payload = try await context.record(call)
         case .receive, .receiveUpdate, .reply, .reject, .awakeable, .await, .signal, .condition:
             try await message(call, &reply)
+        case .closeStream: try await context.closeStream(call.name)
+        case .transcript: reply.payload = try transcript(call)
         case .child: try await child(call, &reply)
         case .cancelChild: try await cancelChild(call)
         case .handle: try await handle(call)
@@ -86,6 +88,19 @@ extension HostedExecution {
             try await execution.continueAsNew(input, version: version, keeping: [])
         }
         try await execution.announceContinuation(input, version: version)
+    }
+
+    private func transcript(_ call: Frame) throws -> [UInt8] {
+        switch try call.options("action").text("action") {
+        case "read": return try execution.transcript(call.name).bytes
+        case "clear": try execution.clearTranscript(call.name)
+        case "append":
+            let list = try call.value
+            guard list.bytes.first == UInt8(ascii: "[") else { throw FrameOptions.invalid("the items must be a list") }
+            try execution.append(list.elements, toTranscript: call.name)
+        default: throw FrameOptions.invalid("action must be read, append or clear")
+        }
+        return []
     }
 
     // MARK: Steps

@@ -14,13 +14,15 @@ struct Frame: Sendable, Equatable {
         case setAttributes = 31
         case attributes, receive, receiveUpdate, reply, reject, awakeable, child, await, signal
         case callObject = 41
-        case task, graph, condition, continueAsNew, fixInput, cancelChild, awaitHandlers
+        case task, graph, condition, continueAsNew, fixInput, cancelChild, awaitHandlers, transcript
         // Calls that open scopes.
         case branch = 50
         case timeout, shield, compensating, map, handle
         // From an attempt or an instance.
         case heartbeat = 60
         case store, load, serviceReady, endpoints, report, serviceLog, queued, started
+        // Further calls.
+        case closeStream = 80
         // From the library.
         case ready = 100
         case log, closed, response, refusal

@@ -49,7 +49,7 @@ extension Run {
     func lastOutcomeAt(before moment: Int64) -> Int64 {
         var latest = Int64.min
         func note(_ time: Int64?) { if let time, time < moment { latest = max(latest, time) } }
-        steps.visit { if !$0.isReplayState { note($1.recordedAt) } }
+        steps.visit { if !$0.isReplayState, !$0.isNote { note($1.recordedAt) } }
         attempts.visit { note($1.failedAt) }
         timers.visit { note($1.firedAt) }
         messages?.asks.visit { if messages?.isAnswer($0, awaitedFrom: moment) != true { note($1.recordedAt) } }
@@ -177,7 +177,10 @@ extension WorkflowState {
                     count: last.sequence + 1, value: last.value, recordedAt: last.recordedAt, dropped: dropped),
                 for: series.name)
             let place = CheckpointKey(run: owner, name: series.name)
-            for record in records { changes.checkpoints.append(.append(place, record)) }
+            for record in records {
+                changes.checkpoints.append(.append(place, record))
+                run.noteEmitter(of: record.value, in: series.name, at: record.recordedAt)
+            }
             for marker in (0...).lazy.map({ StepKey.writer(of: series.name, $0) }) {
                 guard let step = source.steps[marker], step.recordedAt < last.recordedAt else { break }
                 run.steps.insert(step, for: marker)

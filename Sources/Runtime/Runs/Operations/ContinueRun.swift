@@ -22,6 +22,8 @@ extension CompositionOperation {
         package var announcement: UInt64?
         /// The run's headers under the current payload key, so that an old key can be retired. Nil keeps them.
         package var headers: RunHeaders?
+        /// From `FeatureLevel.release4` on.
+        package var transcripts: [TranscriptChange] = []
 
         package init(run: RunAddress, type: WorkflowType, input: [UInt8], formerID: RunID, kept: [StepKey] = []) {
             self.run = run
@@ -50,6 +52,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
         }
         if let announcement { writer.varintAlways(7, announcement) }
         if let headers { writer.bytes(8, headers.payload) }
+        for change in transcripts { writer.message(9) { change.write(to: &$0) } }
     }
 
     init(from reader: inout ProtobufReader) throws(WireError) {
@@ -60,6 +63,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
         var kept: [StepKey] = []
         var announcement: UInt64?
         var headers: RunHeaders?
+        var transcripts: [TranscriptChange] = []
         while let field = try reader.next() {
             switch field {
             case 1: workflowID = try reader.string()
@@ -74,6 +78,9 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
                 kept.append(try Self.readChild(from: &inner))
             case 7: announcement = try reader.varint()
             case 8: headers = RunHeaders(payload: try reader.bytes())
+            case 9:
+                var inner = try reader.message()
+                transcripts.append(try TranscriptChange(from: &inner))
             default: throw reader.unknownField(in: "continueRun")
             }
         }
@@ -83,7 +90,7 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
         self.init(
             run: RunAddress(workflowID: workflowID, runID: runID), type: type, input: input, formerID: formerID,
             kept: kept)
-        (self.announcement, self.headers) = (announcement, headers)
+        (self.announcement, self.headers, self.transcripts) = (announcement, headers, transcripts)
     }
 
     private static func readChild(from reader: inout ProtobufReader) throws(WireError) -> StepKey {
@@ -114,15 +121,17 @@ extension CompositionOperation.Continuation: ReplicatedOperation {
             if let headers { run.headers = headers }
             return OperationResult()
         }
-        state.beginNextExecution(of: key, type: type, input: input, formerID: formerID, keeping: kept, context)
+        state.beginNextExecution(
+            of: key, type: type, input: input, formerID: formerID, keeping: kept, transcripts: transcripts, context)
         return OperationResult(runID: run.runID)
     }
 }
 
 extension WorkflowState {
+    /// - Parameter transcripts: nil if the execution stands for a new run, which begins without any.
     mutating func beginNextExecution(
         of key: RunKey, type: WorkflowType, input: [UInt8], formerID: RunID, keeping kept: [StepKey] = [],
-        _ context: ApplyContext
+        transcripts: [TranscriptChange]? = nil, _ context: ApplyContext
     ) {
         var former = takeOut(key)
         if context.featureLevel >= FeatureLevel.release4, !former.isObject(key) { former.failOpenUpdates(context) }
@@ -151,6 +160,7 @@ extension WorkflowState {
             if former.cancellation == nil, !former.expectsCancellation { next.relations?.cancelsChildrenFrom = 0 }
             next.expectsCancellation = former.expectsCancellation && former.cancellation == nil
         }
+        if let transcripts { next.takeTranscripts(from: &former, applying: transcripts, context) }
         keep(&former, as: formerID, of: key, context)
         restore(next, for: key)
         assign(next.sequence)

@@ -86,6 +86,7 @@ extension WorkflowOperation.RecordStep: ReplicatedOperation {
             run.steps.insert(record, for: step)
             run.attempts.remove(step)
             run.progress[step] = nil
+            run.forgetEmitters(of: step)
             let records = run.archive(before: step, keeping: keeping)
             if !records.isEmpty { archived = (run.checkpointRun(key, in: context.group), records) }
             return OperationResult()

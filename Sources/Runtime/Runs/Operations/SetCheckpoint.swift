@@ -63,6 +63,7 @@ extension WorkflowOperation.SetCheckpoint: ReplicatedOperation {
                     count: count + 1, value: value, recordedAt: place,
                     first: context.featureLevel >= FeatureLevel.release4 ? first : 0, dropped: dropped.upperBound),
                 for: checkpoint.name)
+            run.noteEmitter(of: value, in: checkpoint.name, at: place)
             return OperationResult()
         }
         guard !result.wasDone, let owner else { return result }

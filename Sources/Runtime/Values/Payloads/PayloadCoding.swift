@@ -88,7 +88,7 @@ public struct PayloadCoding: Sendable {
     /// - Returns: the JSON; bytes that no codec made are that.
     /// - Throws: `WorkflowError` with `unknownPayloadKey` or `damagedPayload`.
     package func decode(_ payload: [UInt8]) throws(WorkflowError) -> [UInt8] {
-        var bytes = payload
+        var bytes = StreamRecord(payload)?.payload ?? payload
         var depth = 0
         while Self.isEncoded(bytes) {
             depth += 1

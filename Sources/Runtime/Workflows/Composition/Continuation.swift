@@ -20,7 +20,7 @@ extension WorkflowContext {
     ///     try await context.continueAsNew(balance)
     /// }
     /// ```
-    /// From this call on, no branch receives a message. Attributes and unreceived messages carry over. An update that was
+    /// From this call on, no branch receives a message. Attributes, transcripts and unreceived messages carry over. An update that was
     /// received and not answered fails. Callers that wait for the result keep waiting. This execution's history is
     /// retained like that of a finished run. Its ID is the workflow ID, "~" and the execution number, such as
     /// `account-7~1`.
@@ -173,6 +173,8 @@ extension RunExecution {
     }
 
     private func propose(_ continuation: CompositionOperation.Continuation) async throws -> Never {
+        var continuation = continuation
+        continuation.transcripts = try transcriptChanges()
         do {
             _ = try await proposeUncancellably(.composition(.continueRun(continuation)))
         } catch let refused as Refused where refused.code == .unknownWorkflow {

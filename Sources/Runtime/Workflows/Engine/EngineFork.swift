@@ -14,6 +14,11 @@ extension WorkflowEngine {
         guard !source.type.name.hasPrefix("$") else {
             throw WorkflowError(.wrongState, "'\(request.id)' is an internal workflow and cannot be forked")
         }
+        guard source.steps[.movedTranscripts] == nil else {
+            throw WorkflowError(
+                .wrongState,
+                "'\(request.id)' has passed its transcripts on; only the run's latest execution can be forked")
+        }
         if let group = request.group, group != environment.group {
             throw WorkflowError(.unavailable, "'\(request.id)' has moved to another group meanwhile; try again")
         }

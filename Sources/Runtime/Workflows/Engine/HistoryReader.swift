@@ -42,12 +42,19 @@ package struct HistoryReader: Sendable {
             }
             bytes += event.bytes + (event.headers?.payload.count ?? 0)
             found[number].event.value = try value(at: position, store)
+            if position.kind == .step { found[number].event.errors = errors(of: position.key) }
         }
         return (found.map(\.event), isCut ? found.last?.position : nil)
     }
 
+    private func errors(of step: StepKey) -> [AttemptError]? {
+        let notes = StepKey.errorSlots.compactMap { run.steps[step.errorNote($0)] }
+        return notes.isEmpty ? nil : notes.map { AttemptError(payload: $0.value) }
+    }
+
     private func collectSteps(_ page: inout SortedPage) {
         run.steps.visit { key, step in
+            guard !key.isNote else { return }
             page.add(EventPosition(time: step.recordedAt, kind: .step, key: key)) { WorkflowEvent(key, step) }
         }
         run.attempts.visit { key, attempts in
@@ -167,9 +174,12 @@ extension HistoryReader.Source {
     package func event(of record: CheckpointRecord) throws(LogError) -> WorkflowEvent {
         let key = StepKey(name.text, record.sequence)
         if kind == .step { return WorkflowEvent(key, try HistoryReader.step(of: record, series)) }
-        return WorkflowEvent(
-            name: name.text, occurrence: record.sequence, recordedAt: record.recordedAt, bytes: record.value.count,
-            detail: .checkpoint)
+        let emitted = StreamRecord(record.value)
+        var event = WorkflowEvent(
+            name: name.text, occurrence: record.sequence, recordedAt: record.recordedAt,
+            bytes: (emitted?.payload ?? record.value).count, detail: .checkpoint)
+        (event.source, event.isRetraction) = (emitted?.source, emitted?.kind == .retraction ? true : nil)
+        return event
     }
 }
 

@@ -23,6 +23,8 @@ package final class StepHeart: Sendable {
         var hasTimer = false
         var decodingProblem: String?
         var permanentProblem: String?
+        var errorStack: String?
+        var streams = AttemptStreams()
         var onTimeout: (@Sendable () -> Void)?
         /// Nil while the attempt waits for a thread of its host.
         var startedAt: MonotonicTime?
@@ -63,6 +65,16 @@ package final class StepHeart: Sendable {
     package var permanentProblem: String? {
         get { state.withLock { $0.permanentProblem } }
         set { state.withLock { $0.permanentProblem = newValue } }
+    }
+
+    /// The stack of the error that a hosted attempt has failed with.
+    package var errorStack: String? {
+        get { state.withLock { $0.errorStack } }
+        set { state.withLock { $0.errorStack = newValue } }
+    }
+
+    func withStreams<Result>(_ body: (inout AttemptStreams) -> Result) -> Result {
+        state.withLock { body(&$0.streams) }
     }
 
     /// Called if an attempt that was cancelled reaches its timeout.

@@ -9,6 +9,7 @@ extension RunExecution {
         var result: RunResult
         var plan: RetryPlan?
         do {
+            if recorded.checkpoints.count > 0 { try await retract(recorded.openEmitters) }
             let output = try await call(definition, input: try await input())
             try checkSize(output, "the output of \(definition.type)")
             result = .success(try environment.codec.encode(output))

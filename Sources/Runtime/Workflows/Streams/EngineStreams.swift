@@ -2,18 +2,19 @@ import FlotillaActors
 import FlotillaIO
 import FlotillaRaft
 import FlotillaRuns
-import FlotillaValues
+package import FlotillaValues
 
 extension WorkflowEngine {
     /// What a run has emitted to a stream behind a place; waits until there is something.
     /// - Parameters:
     ///   - after: as a page before named it; nil begins after the last dropped value. Former executions come first.
     ///   - limit: at most `WorkflowLimits.listLimitMax`; more is cut to that.
+    ///   - runID: any other run with this workflow ID counts as not found.
     /// - Returns: a page without events where the time is over.
     /// - Throws: as `describe`; `invalidPage` if `after` is no place, or the next value was dropped;
     ///   `unknownPayloadKey` or `damagedPayload`.
     package func stream(
-        _ name: String, of id: String, after: String?, limit: Int, timeout: Duration
+        _ name: String, of id: String, after: String?, limit: Int, timeout: Duration, run runID: RunID? = nil
     ) async throws -> WorkflowStreamPage {
         var position = StreamPosition(execution: 1, number: 0)
         let mark = after?.hasSuffix(StreamPosition.skipMark) == true ? StreamPosition.skipMark : ""
@@ -30,6 +31,8 @@ extension WorkflowEngine {
         try await namingErrors { [environment] in try await environment.client.barrier() }
         if after == nil { position.execution = try await lastShortenedExecution(of: name, key) ?? 1 }
         var hasWaited = false
+        // No cursor passes a close, so each later request meets it again.
+        var isClosed = false
         // The store can be ahead of the state, also in a restored fleet.
         var emptied = StreamPosition(execution: 0, number: 0)
         while true {
@@ -39,7 +42,7 @@ extension WorkflowEngine {
             let look = try await namingErrors { [environment] in
                 try await environment.withMachine { machine in
                     Result { () throws(Refused) in
-                        try machine.state.look(at: StreamKey.text(name), of: key, from: start, in: group)
+                        try machine.state.look(at: StreamKey.text(name), of: key, runID, from: start, in: group)
                     }
                 }.get()
             }
@@ -58,16 +61,20 @@ extension WorkflowEngine {
                     position.number = found.dropped
                     if found.dropped >= found.count { continue }
                 }
-                let page = try await page(of: found, name, from: position, limit: limit, key)
-                guard !page.isEmpty else {
+                let records = try await records(of: found, name, from: position, limit: limit, key)
+                guard let first = records.first else {
                     emptied = StreamPosition(execution: position.execution, number: position.number + 1)
                     continue
                 }
-                return WorkflowStreamPage(events: page, next: page.last.map { $0.position + mark }, hasEnded: false)
+                guard StreamRecord.kind(of: first.value) == .close else {
+                    return try page(of: records, execution: position.execution, mark: mark)
+                }
+                (isClosed, position.number) = (true, first.sequence + 1)
+                continue
             }
             if look.isUnfinished { continue }
-            if look.hasEnded || environment.loop.now >= deadline {
-                return WorkflowStreamPage(events: [], next: after, hasEnded: look.hasEnded)
+            if look.hasEnded || isClosed || environment.loop.now >= deadline {
+                return WorkflowStreamPage(events: [], next: after, hasEnded: look.hasEnded || isClosed)
             }
             let cancelTimer = environment.loop.promise(bell, fulfilledAt: deadline, with: ()).cancel
             defer { cancelTimer() }
@@ -99,9 +106,9 @@ extension WorkflowEngine {
         return nil
     }
 
-    private func page(
+    private func records(
         of found: StreamLook.Found, _ name: String, from position: StreamPosition, limit: Int, _ key: RunKey
-    ) async throws -> [WorkflowStreamPage.Event] {
+    ) async throws -> [CheckpointRecord] {
         let isFormer = position.execution < found.run.execution
         var records = try await readingHistory(of: found.run, key, isOfFormerExecution: isFormer) { journal in
             try await journal.page(
@@ -110,11 +117,31 @@ extension WorkflowEngine {
         }
         // The state has the last value, so a reader makes progress however fast the writer drops them.
         if records.first?.value.isEmpty == true, position.number + 1 == found.count { records[0].value = found.last }
-        return try records.prefix { !$0.value.isEmpty }.map { record in
-            WorkflowStreamPage.Event(
-                position: StreamPosition(execution: position.execution, number: record.sequence).text,
-                recordedAt: record.recordedAt, value: try environment.codec.decode(record.value))
+        return Array(records.prefix { !$0.value.isEmpty })
+    }
+
+    /// A page ends with its first retraction, or before a close.
+    private func page(of records: [CheckpointRecord], execution: UInt64, mark: String) throws -> WorkflowStreamPage {
+        var page = WorkflowStreamPage(events: [], next: nil, hasEnded: false)
+        for record in records {
+            let emitted = StreamRecord(record.value)
+            if emitted?.kind == .close { break }
+            let position = StreamPosition(execution: execution, number: record.sequence).text
+            let (step, attemptID) = (
+                emitted?.source?.step.description, emitted?.source?.attemptID(execution: execution)
+            )
+            page.next = position + mark
+            if emitted?.kind == .retraction, let step, let attemptID {
+                page.retraction = StreamRetraction(position: position, step: step, attemptID: attemptID)
+                break
+            }
+            page.events.append(
+                WorkflowStreamPage.Event(
+                    position: position, recordedAt: record.recordedAt,
+                    value: try environment.codec.decode(emitted?.payload ?? record.value), step: step,
+                    attemptID: attemptID))
         }
+        return page
     }
 }
 
@@ -139,9 +166,12 @@ private struct StreamLook: Sendable {
 
 extension WorkflowState {
     fileprivate func look(
-        at name: String, of key: RunKey, from start: StreamPosition, in group: GroupID
+        at name: String, of key: RunKey, _ runID: RunID?, from start: StreamPosition, in group: GroupID
     ) throws(Refused) -> StreamLook {
         guard let run = runs[key] else { throw absence(of: key) }
+        guard runID ?? run.runID == run.runID else {
+            throw Refused(.conflict, "another run has taken the workflow ID '\(key.workflowID)'")
+        }
         var position = start
         while true {
             let isFormer = position.execution < run.execution
@@ -176,11 +206,12 @@ package struct ReadStream: RunRequest {
     package var after: String?
     package var limit: Int
     package var timeout: Duration
+    package var runID: RunID?
 
     package var subject: String? { id }
     package var patience: Duration { timeout + .seconds(10) }
     package func perform(on engine: WorkflowEngine) async throws -> WorkflowStreamPage {
-        try await engine.stream(stream, of: id, after: after, limit: limit, timeout: timeout)
+        try await engine.stream(stream, of: id, after: after, limit: limit, timeout: timeout, run: runID)
     }
 
     package init(id: String, stream: String, after: String? = nil, limit: Int, timeout: Duration) {

@@ -25,6 +25,12 @@ extension WorkflowContext {
     ) async throws {
         try await execution.emit(value, to: stream, keepLast: keepLast)
     }
+
+    /// Ends a stream for its readers, while the run continues. A later `emit` opens it again.
+    /// - Throws: the errors of `checkpoint(_:_:)`; `WorkflowError` with `wrongState` inside a step.
+    public func closeStream(_ stream: String = WorkflowStreams.standard) async throws {
+        try await execution.closeStream(stream)
+    }
 }
 
 /// Names of streams.
@@ -43,14 +49,30 @@ public struct WorkflowStreamPage: Hashable, Codable, Sendable {
         public var recordedAt: Int64
         /// The value, as JSON.
         @Base64 public var value: [UInt8]
+        /// The step that has emitted the value, such as "model#0". Nil for the workflow function.
+        public var step: String?
+        /// Identifies the attempt at that step within this stream. See `StreamRetraction`.
+        public var attemptID: String?
     }
 
     /// The values, in the order in which they were emitted.
     public var events: [Event]
     /// The cursor to pass as `after` for the next page. Nil if nothing has been emitted yet.
     public var next: String?
-    /// Whether the run has finished and this page is the last.
+    /// Whether this page is the last, because the run has finished or has closed the stream.
     public var hasEnded: Bool
+    /// The retraction that follows the events, if there is one.
+    public var retraction: StreamRetraction?
+}
+
+/// Withdraws the values of an attempt that has ended without a result, because of an error or a crash.
+public struct StreamRetraction: Hashable, Codable, Sendable {
+    /// The retraction's own position in the stream.
+    public var position: String
+    /// The step, such as "model#0".
+    public var step: String
+    /// The `attemptID` of the withdrawn values.
+    public var attemptID: String
 }
 
 /// A place in a stream: the execution of the run, and a number that counts what it emitted, from 0.
@@ -75,7 +97,7 @@ package struct StreamPosition: Hashable, Sendable {
     }
 }
 
-/// The values of a stream, in order and without duplicates. The sequence ends when the run finishes.
+/// The values of a stream, in order and without duplicates. The sequence ends when the run finishes or closes it.
 public struct WorkflowStream<Value: Decodable & Sendable>: AsyncSequence, Sendable {
     /// A value and its position in the stream.
     public struct Element: Sendable {
@@ -85,6 +107,10 @@ public struct WorkflowStream<Value: Decodable & Sendable>: AsyncSequence, Sendab
         public var position: String
         /// The time of recording, by the group's clock.
         public var recordedAt: WallTime
+        /// The step that has emitted the value, such as "model#0". Nil for the workflow function.
+        public var step: String?
+        /// Identifies the attempt at that step within this stream. See `StreamRetraction`.
+        public var attemptID: String?
     }
 
     package let after: String?
@@ -95,21 +121,31 @@ public struct WorkflowStream<Value: Decodable & Sendable>: AsyncSequence, Sendab
         package var after: String?
         package var waiting: ArraySlice<WorkflowStreamPage.Event> = []
         package var hasEnded = false
+        var retraction: StreamRetraction?
 
         /// Waits for the next value, or returns nil at the end of the stream.
         /// - Throws: the errors that `Node.stream` lists.
         public mutating func next() async throws -> Element? {
+            while let change = try await nextChange() {
+                if case .value(let element) = change { return element }
+            }
+            return nil
+        }
+
+        fileprivate mutating func nextChange() async throws -> Changes.Element? {
             while waiting.isEmpty {
+                if let retraction = retraction.take() { return .retraction(retraction) }
                 guard !hasEnded else { return nil }
                 let page = try await page(after)
-                (waiting, hasEnded) = (page.events[...], page.hasEnded)
+                (waiting, hasEnded, retraction) = (page.events[...], page.hasEnded, page.retraction)
                 after = page.next ?? after
             }
             let event = waiting.removeFirst()
             do {
-                return Element(
+                let element = Element(
                     value: try JSONCoding.decode(Value.self, from: event.value), position: event.position,
-                    recordedAt: WallTime(nanoseconds: event.recordedAt))
+                    recordedAt: WallTime(nanoseconds: event.recordedAt), step: event.step, attemptID: event.attemptID)
+                return .value(element)
             } catch {
                 throw WorkflowError(
                     .undecodableResult, "the event at \(event.position) is not a \(Value.self): \(error)")
@@ -122,5 +158,32 @@ public struct WorkflowStream<Value: Decodable & Sendable>: AsyncSequence, Sendab
     package init(after: String?, page: @escaping @Sendable (_ after: String?) async throws -> WorkflowStreamPage) {
         self.after = after
         self.page = page
+    }
+}
+
+extension WorkflowStream {
+    /// The same stream with its retractions.
+    public var withRetractions: Changes { Changes(stream: self) }
+
+    /// The values and the retractions of a stream, in order.
+    public struct Changes: AsyncSequence, Sendable {
+        /// A value, or the retraction of earlier ones.
+        public enum Element: Sendable {
+            /// The run has emitted a value.
+            case value(WorkflowStream<Value>.Element)
+            /// An attempt that had emitted values has ended without a result.
+            case retraction(StreamRetraction)
+        }
+
+        fileprivate let stream: WorkflowStream<Value>
+
+        public struct AsyncIterator: AsyncIteratorProtocol {
+            fileprivate var base: WorkflowStream<Value>.AsyncIterator
+
+            /// Waits for the next change, or returns nil at the end of the stream.
+            public mutating func next() async throws -> Changes.Element? { try await base.nextChange() }
+        }
+
+        public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(base: stream.makeAsyncIterator()) }
     }
 }

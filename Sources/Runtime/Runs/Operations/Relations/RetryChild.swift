@@ -80,7 +80,8 @@ extension RelationOperation.RetryChild: ReplicatedOperation {
         where wasClosed && !run.isClosedByParentsTimeout && run.steps[ReplayMarker.spared.key] == nil
             && run.content?.inputBytes == nil:
             // It has undone its work, so it starts over.
-            state.beginNextExecution(of: key, type: run.type, input: run.input, formerID: formerID, context)
+            state.beginNextExecution(
+                of: key, type: run.type, input: run.input, formerID: formerID, transcripts: [], context)
         case .completed, .failed, .terminated, .cancelled:
             reportEnd()
         }

@@ -86,6 +86,7 @@ extension RunExecution {
                 let reply = try await requeue(step, runs: call.runs)
                 guard case .begin = reply else { return (reply, nil) }
             case .failure(let error):
+                try await retract(here.withStreams { $0.retract() })
                 let reply = try await fail(error, of: step, effort, here, call, until: deadline)
                 guard case .begin = reply else { return (reply, error) }
                 (attempt, heart) = (attempt + 1, here)
@@ -272,6 +273,7 @@ extension RunExecution {
         let pause = call.policy?.backoff(after: error, Int(effort.attempt), within: left, random: environment.random)
         var failed = failure(error, effort, pause)
         failed.progress = try heart.unrecordedProgress.map { try environment.codec.encode($0) }
+        keepError(failed, of: heart)
         guard pause != nil else { return try await end(step, with: failed) }
         if keepsRetrying(step), effort.attempt == recorded.attempts[step].map({ $0.effort.attempt + 1 }) ?? 1 {
             record(ReplayMarker(.inDoubt, RecordKey(.step, step)))

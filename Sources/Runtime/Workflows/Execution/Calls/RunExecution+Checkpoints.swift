@@ -21,10 +21,13 @@ extension RunExecution {
             throw WorkflowError(.invalidInput, "keepLast must be at least 1, got \(keepLast)").permanent
         }
         // Before a number is taken: a value that is refused must not leave a gap.
-        let bytes = try encode(value, "checkpoint '\(name)'")
+        try await append(encoded: try encode(value, "checkpoint '\(name)'"), to: name, keepLast)
+    }
+
+    func append(encoded bytes: [UInt8], to name: String, _ keepLast: Int?) async throws {
         let key = ByteText(name)
         if let heart = enclosingStep?.context.heart {
-            return try await heart.excusing { try await appendInsideStep(bytes, to: key, keepLast) }
+            return try await heart.excusing { try await appendInsideStep(bytes, to: key, keepLast, heart) }
         }
         try begin("checkpoint", name, counter: .checkpoints)
         defer { finish("checkpoint", name) }
@@ -42,7 +45,8 @@ extension RunExecution {
         if bytes.count <= WriteBehind.valueBytesMax, mayWriteBehind(record),
             withWriter(of: key, { $0.skipQueue(slot, value: bytes) })
         {
-            writeBehind(.setCheckpoint(address, record.key, value: bytes, keeping: keeping(keepLast, at: record.key)))
+            let keeping = keeping(keepLast, at: record.key, of: bytes)
+            writeBehind(.setCheckpoint(address, record.key, value: bytes, keeping: keeping))
             return state.withLock { $0.checkpoints.didWrite(bytes, as: record.key) }
         }
         if inheritedPlace(of: record) != nil, !isRecorded(record), !isDryRun {
@@ -93,7 +97,8 @@ extension RunExecution {
     }
 
     /// A replay needs every value that the function has read, or may still read.
-    private func keeping(_ keepLast: Int?, at write: StepKey) -> UInt64 {
+    private func keeping(_ keepLast: Int?, at write: StepKey, of value: [UInt8]) -> UInt64 {
+        guard StreamRecord.kind(of: value)?.isValue != false else { return 0 }
         let count = keepLast.map { UInt64($0) } ?? defaultKeeping
         guard count > 0, environment.context.featureLevel.agreed >= FeatureLevel.release4 else { return 0 }
         guard let first = state.withLock({ $0.checkpoints.firstNeeded(of: write.name) }), first < write.occurrence
@@ -128,18 +133,20 @@ extension RunExecution {
         }
     }
 
-    private func appendInsideStep(_ bytes: [UInt8], to key: ByteText, _ keepLast: Int?) async throws {
+    private func appendInsideStep(_ bytes: [UInt8], to key: ByteText, _ keepLast: Int?, _ heart: StepHeart) async throws
+    {
         guard !isOver else { throw CancellationError() }
+        let (slot, record) = try claimSlot(for: bytes, in: key, heart)
         let written = Promise<(any Error)?>()
-        write(bytes, to: key, withWriter(of: key) { $0.claimForStep() }, keepLast) { written.fulfill($0) }
+        write(record, to: key, slot, keepLast) { written.fulfill($0) }
         if let error = try await written.wait() { throw error }
     }
 
-    private func withWriter<Result>(of key: ByteText, _ body: (inout CheckpointWriter) -> Result) -> Result {
+    func withWriter<Result>(of key: ByteText, _ body: (inout CheckpointWriter) -> Result) -> Result {
         state.withLock { $0.checkpoints.withWriter(of: key, in: recorded, body) }
     }
 
-    private func write(
+    func write(
         _ bytes: [UInt8], to key: ByteText, _ slot: CheckpointWriter.Slot, _ keepLast: Int?,
         _ done: @escaping @Sendable ((any Error)?) -> Void
     ) {
@@ -154,7 +161,7 @@ extension RunExecution {
         guard let write = withWriter(of: key, { $0.takeNext() }) else { return }
         let submitValue: @Sendable () -> Void = { [self] in
             let checkpoint = StepKey(key.text, write.slot.number)
-            let keeping = keeping(write.keepLast, at: checkpoint)
+            let keeping = keeping(write.keepLast, at: checkpoint, of: write.value)
             submit(.setCheckpoint(address, checkpoint, value: write.value, keeping: keeping), refused: write.done) {
                 _ in
                 self.withWriter(of: key) { $0.didWrite(write) }

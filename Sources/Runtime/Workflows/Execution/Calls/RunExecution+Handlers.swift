@@ -187,7 +187,8 @@ extension RunExecution {
     func noteSplitBatch(before step: RecordKey) {
         let changed = state.withLock { state -> RecordKey? in
             guard step.isEffect, !state.handlers.waits.isEmpty else { return nil }
-            return state.matcher.takenByPosition.values.map(\.record).filter { $0.key.ownName == step.key.ownName }.min()
+            return state.matcher.takenByPosition.values.map(\.record).filter { $0.key.ownName == step.key.ownName }
+                .min()
         }
         guard let changed, recorded.begunAt(of: step.key) == nil else { return }
         notes?.note(newCall: step, afterChanged: changed)

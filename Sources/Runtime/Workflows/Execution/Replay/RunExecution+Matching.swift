@@ -229,7 +229,8 @@ extension RunExecution {
                     + (kind == .sleep
                         ? "came earlier in the run than this code's timer"
                         : "had other arguments than this code's call, and came earlier in the run"),
-                accepting: "drops that record and makes the call")
+                accepting: "drops that record and makes the call"
+                    + (kind == .sleep ? "" : ", which repeats any work that the two share"))
         case .differs(let record):
             let patch = state.withLock { $0.unclaimed.passedPatch(at: $0.scheduler.position.ofRecords) }
                 .map { $0.name.text.dropFirst(StepKey.patchPrefix.count) }

@@ -35,7 +35,7 @@ extension RunExecution {
 
     /// A value that the run has written itself, and whose reader may want only a part of it.
     package enum SavedValue: String {
-        case error, condition, checkpoint, progress
+        case error, condition, checkpoint, progress, transcript
     }
 
     /// Call this when such a value is decoded. Only a member that another one replaces counts.
@@ -50,7 +50,9 @@ extension RunExecution {
         let subject = value == .error || value == .progress ? "the \(value) of step '\(name)'" : "\(value) '\(name)'"
         guard !isInStep else { return warn(ofLossIn: subject) }
         // Unchanged code may read a checkpoint as another type than it wrote.
-        if value != .checkpoint, let (from, to) = lost.renamed { throw pause(renaming: from, to: to, in: subject) }
+        if value != .checkpoint, value != .transcript, let (from, to) = lost.renamed {
+            throw pause(renaming: from, to: to, in: subject)
+        }
         try report(path, of: subject)
     }
 

@@ -23,6 +23,9 @@ struct ExecutionState {
 
     var queries: [ByteText: QueryAnswer] = [:]
     var handlers = HandlerState()
+    var transcripts: [ByteText: TranscriptState] = [:]
+    /// Nil until an attempt fails. See `keepError`.
+    var errorNoteCount: Int?
     /// The answers of `patched`, which has one answer per ID.
     var patches: [ByteText: PatchAnswer] = [:]
     /// How children ended, because the function may ask again.

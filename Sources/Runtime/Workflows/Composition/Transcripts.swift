@@ -1,0 +1,115 @@
+import FlotillaIO
+import FlotillaRuns
+package import FlotillaValues
+
+extension WorkflowContext {
+    /// Returns one of the run's transcripts, which is empty at first.
+    public func transcript<Item>(_ name: String, of type: Item.Type = Item.self) -> WorkflowTranscript<Item> {
+        WorkflowTranscript(name: name, execution: execution)
+    }
+}
+
+/// A list that survives `continueAsNew`, and stores each item once, such as the messages of a conversation.
+///
+/// It behaves like a variable of the workflow function: a replay repeats the changes of the current execution, and
+/// `continueAsNew` records them. Inside a step, its methods throw `WorkflowError` with `wrongState`.
+public struct WorkflowTranscript<Item: Codable & Sendable>: Sendable {
+    let name: String
+    let execution: RunExecution
+
+    /// Appends items.
+    /// - Throws: `WorkflowError` with `unencodable`, or with `resultTooLarge` if the transcript would exceed 8 MiB, or
+    ///   the items of this execution the limit of a step's result.
+    public func append(_ items: [Item]) async throws {
+        let list = try JSONText(verbatim: try encodeValue(items, "the items of transcript '\(name)'"))
+        try execution.append(list.elements, toTranscript: name)
+    }
+
+    /// Returns all items. The run pauses if one does not decode.
+    public func read() async throws -> [Item] {
+        let json = try execution.transcript(name).bytes
+        let items: [Item]
+        do {
+            items = try JSONCoding.decode([Item].self, from: json)
+        } catch {
+            throw execution.mismatch("an item of transcript '\(name)' is not a \(Item.self): \(error)")
+        }
+        try execution.check(.transcript, named: name, recorded: json, as: items)
+        return items
+    }
+
+    /// Removes all items, for example to replace them with a summary.
+    public func clear() async throws { try execution.clearTranscript(name) }
+}
+
+/// A transcript that the execution has used.
+struct TranscriptState {
+    static let bytesMax = 8 << 20
+
+    var inherited: [JSONText] = []
+    var inheritedBytes = 0
+    var appended: [JSONText] = []
+    var appendedBytes = 0
+    var isCleared = false
+}
+
+extension RunExecution {
+    package func transcript(_ name: String) throws -> JSONText {
+        let transcript = try loadTranscript(name)
+        return .array(transcript.inherited + transcript.appended)
+    }
+
+    package func append(_ items: [JSONText], toTranscript name: String) throws {
+        let (key, bytes) = (ByteText(name), items.reduce(0) { $0 + $1.bytes.count + 1 })
+        let (inheritedBytes, limit) = (try loadTranscript(name).inheritedBytes, environment.limits.resultBytesMax)
+        try state.withLock { state in
+            guard inheritedBytes + (state.transcripts[key]?.appendedBytes ?? 0) + bytes <= TranscriptState.bytesMax
+            else {
+                throw WorkflowError(
+                    .resultTooLarge,
+                    "transcript '\(name)' would exceed \(TranscriptState.bytesMax) bytes; clear it, and append a summary"
+                )
+            }
+            guard state.transcripts.values.reduce(bytes, { $0 + $1.appendedBytes }) <= limit else {
+                throw WorkflowError(
+                    .resultTooLarge,
+                    "one execution can append \(limit) bytes to its transcripts; continue as new sooner")
+            }
+            state.transcripts[key]?.appended += items
+            state.transcripts[key]?.appendedBytes += bytes
+        }
+    }
+
+    package func clearTranscript(_ name: String) throws {
+        _ = try loadTranscript(name)
+        state.withLock { $0.transcripts[ByteText(name)] = TranscriptState(isCleared: true) }
+    }
+
+    private func loadTranscript(_ name: String) throws -> TranscriptState {
+        try checkName(name)
+        try checkOutsideStep("a transcript")
+        if let known = state.withLock({ $0.transcripts[ByteText(name)] }) { return known }
+        try checkRelease4(for: "a transcript")
+        guard recorded.steps[.movedTranscripts] == nil else {
+            throw mismatch("this execution has passed transcript '\(name)' on; only the latest one can be replayed")
+        }
+        var transcript = TranscriptState()
+        for payload in recorded.transcript(name) {
+            let list = try JSONText(verbatim: try readable(payload))
+            transcript.inherited += list.elements
+            transcript.inheritedBytes += list.bytes.count - 1
+        }
+        state.withLock { $0.transcripts[ByteText(name)] = transcript }
+        return transcript
+    }
+
+    func transcriptChanges() throws -> [TranscriptChange] {
+        let changed = state.withLock { $0.transcripts }.filter { $1.isCleared || !$1.appended.isEmpty }
+        return try changed.sorted { $0.key < $1.key }.map { name, transcript in
+            let items =
+                transcript.appended.isEmpty
+                ? [] : try environment.codec.encode(JSONText.array(transcript.appended).bytes)
+            return TranscriptChange(name: name.text, items: items, clears: transcript.isCleared)
+        }
+    }
+}
