@@ -19,7 +19,10 @@ enum EventConnection {
             return HTTPResponse(
                 status: 204, headers: [anyOrigin, ("Access-Control-Allow-Headers", "Last-Event-ID, Cache-Control")])
         }
-        guard request.method == "GET", request.wantsEvents, request.query("wait") == nil else {
+        // A proxy from before version 0.3.0 sends no `wait`, and buffers the response.
+        guard request.method == "GET", request.wantsEvents, request.query("wait") == nil,
+            request.list("via")?.contains("flotilla-proxy-") != true
+        else {
             return await answer(request)
         }
         var response = await answer(page(of: request, after: nil, wait: "0s"))

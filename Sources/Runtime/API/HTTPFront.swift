@@ -54,6 +54,8 @@ package final class HTTPFront: Sendable {
         let state = Lock(State())
         var limits = limits
         limits.alwaysAnswered = probes
+        // Browsers must leave connections for the rest of the API.
+        let browsersMax = limits.connectionsMax * 3 / 4
         do {
             let server = try await HTTPServer.start(on: address, loop: loop, limits: limits, tls: tls) { request in
                 let phase = state.withLock { state in
@@ -63,6 +65,9 @@ package final class HTTPFront: Sendable {
                 }
                 return await EventConnection.respond(to: request) { request in
                     if let refusal = refusal(of: request, in: phase, name) { return refusal }
+                    if StreamPath(request) == .withToken, state.withLock({ $0.polls.count >= browsersMax }) {
+                        return refusal(of: request, "\(name) has too many open streams; try again later")
+                    }
                     return await answer(request, state, respond)
                 }
             }
@@ -111,7 +116,11 @@ package final class HTTPFront: Sendable {
             guard request.path == "/health/ready" else { return nil }
             reason = "\(name) is shutting down; use another node"
         }
-        return request.wantsEvents ? .retryingEvents(reason) : .problem(.unavailable(reason))
+        return refusal(of: request, reason)
+    }
+
+    private static func refusal(of request: HTTPRequest, _ reason: String) -> HTTPResponse {
+        request.wantsEvents ? .retryingEvents(reason) : .problem(.unavailable(reason))
     }
 
     /// The node can be asked.

@@ -31,21 +31,21 @@ package struct OpenEmitter: Codable, Sendable {
 }
 
 extension Run {
-    /// The attempts that a new owner has to retract.
+    /// The attempts that a new owner has to retract. A step with saved progress continues its values instead.
     package var openEmitters: [OpenEmitter] {
         guard checkpoints.count > 0 else { return [] }
         var found: [OpenEmitter] = []
         steps.visit { key, note in
             guard key.name.text.utf8.starts(with: StepKey.emitterPrefix.utf8),
                 let emitter = try? JSONCoding.decode(OpenEmitter.self, from: note.value),
-                !hasResult(emitter.source.step)
+                !hasEnded(emitter.source.step), progress[emitter.source.step]?.value.isEmpty != false
             else { return }
             found.append(emitter)
         }
         return found.sorted { ($0.series, $0.source.first) < ($1.series, $1.source.first) }
     }
 
-    private func hasResult(_ step: StepKey) -> Bool { steps[step] != nil || isArchived(step) }
+    private func hasEnded(_ step: StepKey) -> Bool { outcome(of: RecordKey(.step, step)) != nil || isArchived(step) }
 
     /// Call this for each value that is appended to a checkpoint or a stream.
     mutating func noteEmitter(of value: [UInt8], in series: ByteText, at time: Int64) {
@@ -55,7 +55,7 @@ extension Run {
         let key = source.step.emitterNote(source.slot)
         if kind == .retraction {
             steps.remove(key)
-        } else if !hasResult(source.step),
+        } else if !hasEnded(source.step),
             let note = try? JSONCoding.encode(OpenEmitter(series: series.text, source: source))
         {
             steps.insert(Step(value: note, epoch: epoch, recordedAt: time, owner: recordingNode ?? NodeID(0)), for: key)

@@ -37,7 +37,7 @@ package struct TranscriptChange: Hashable, Sendable {
 }
 
 extension StepKey {
-    private static let transcriptPrefix = InnerKey.text("transcript/")
+    fileprivate static let transcriptPrefix = InnerKey.text("transcript/")
 
     /// Marks a former execution that lacks the items which it began with.
     package static let movedTranscripts = StepKey(InnerKey.text("moved transcripts"), 0)
@@ -57,11 +57,14 @@ extension Run {
         return found
     }
 
-    /// The payloads of a transcript's records, in order.
-    package func transcript(_ name: String) -> [[UInt8]] {
-        let wanted = StepKey.transcript(name).name
-        return transcriptRecords.filter { $0.key.name == wanted }.sorted { $0.key.occurrence < $1.key.occurrence }
-            .map(\.step.value)
+    /// The payloads of all transcripts. Those of one name are in order.
+    package var transcripts: [(name: String, payload: [UInt8])] {
+        transcriptRecords.sorted { $0.key < $1.key }.map { key, step in
+            (
+                String(decoding: key.name.text.utf8.dropFirst(StepKey.transcriptPrefix.utf8.count), as: UTF8.self),
+                step.value
+            )
+        }
     }
 
     mutating func takeTranscripts(from former: inout Run, applying changes: [TranscriptChange], _ context: ApplyContext)

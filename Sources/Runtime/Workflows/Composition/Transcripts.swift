@@ -18,8 +18,8 @@ public struct WorkflowTranscript<Item: Codable & Sendable>: Sendable {
     let execution: RunExecution
 
     /// Appends items.
-    /// - Throws: `WorkflowError` with `unencodable`, or with `resultTooLarge` if the transcript would exceed 8 MiB, or
-    ///   the items of this execution the limit of a step's result.
+    /// - Throws: `WorkflowError` with `unencodable`, or with `resultTooLarge` if the run's transcripts would exceed
+    ///   8 MiB, or the items of this execution 3 MiB.
     public func append(_ items: [Item]) async throws {
         let list = try JSONText(verbatim: try encodeValue(items, "the items of transcript '\(name)'"))
         try execution.append(list.elements, toTranscript: name)
@@ -42,9 +42,12 @@ public struct WorkflowTranscript<Item: Codable & Sendable>: Sendable {
     public func clear() async throws { try execution.clearTranscript(name) }
 }
 
-/// A transcript that the execution has used.
+/// A transcript as the execution has it.
 struct TranscriptState {
+    /// Of all transcripts of a run, which travels to its worker in one message.
     static let bytesMax = 8 << 20
+    /// The items of an execution share a command with the next input.
+    static let appendedBytesMax = 3 << 20
 
     var inherited: [JSONText] = []
     var inheritedBytes = 0
@@ -55,52 +58,54 @@ struct TranscriptState {
 
 extension RunExecution {
     package func transcript(_ name: String) throws -> JSONText {
-        let transcript = try loadTranscript(name)
-        return .array(transcript.inherited + transcript.appended)
+        let key = try openTranscript(name)
+        return .array(state.withLock { $0.transcripts[key] }.map { $0.inherited + $0.appended } ?? [])
     }
 
     package func append(_ items: [JSONText], toTranscript name: String) throws {
-        let (key, bytes) = (ByteText(name), items.reduce(0) { $0 + $1.bytes.count + 1 })
-        let (inheritedBytes, limit) = (try loadTranscript(name).inheritedBytes, environment.limits.resultBytesMax)
+        let (key, bytes) = (try openTranscript(name), items.reduce(0) { $0 + $1.bytes.count + 1 })
         try state.withLock { state in
-            guard inheritedBytes + (state.transcripts[key]?.appendedBytes ?? 0) + bytes <= TranscriptState.bytesMax
+            let appended = state.transcripts.values.reduce(bytes) { $0 + $1.appendedBytes }
+            guard appended <= TranscriptState.appendedBytesMax else {
+                throw WorkflowError(
+                    .resultTooLarge,
+                    "one execution can append \(TranscriptState.appendedBytesMax) bytes to its transcripts; continue as new sooner"
+                )
+            }
+            guard state.transcripts.values.reduce(appended, { $0 + $1.inheritedBytes }) <= TranscriptState.bytesMax
             else {
                 throw WorkflowError(
                     .resultTooLarge,
-                    "transcript '\(name)' would exceed \(TranscriptState.bytesMax) bytes; clear it, and append a summary"
+                    "the run's transcripts would exceed \(TranscriptState.bytesMax) bytes; clear one, and append a summary"
                 )
             }
-            guard state.transcripts.values.reduce(bytes, { $0 + $1.appendedBytes }) <= limit else {
-                throw WorkflowError(
-                    .resultTooLarge,
-                    "one execution can append \(limit) bytes to its transcripts; continue as new sooner")
-            }
-            state.transcripts[key]?.appended += items
+            state.transcripts[key, default: TranscriptState()].appended += items
             state.transcripts[key]?.appendedBytes += bytes
         }
     }
 
     package func clearTranscript(_ name: String) throws {
-        _ = try loadTranscript(name)
-        state.withLock { $0.transcripts[ByteText(name)] = TranscriptState(isCleared: true) }
+        let key = try openTranscript(name)
+        state.withLock { $0.transcripts[key] = TranscriptState(isCleared: true) }
     }
 
-    private func loadTranscript(_ name: String) throws -> TranscriptState {
+    /// The first call decodes all transcripts, because they share their limits.
+    private func openTranscript(_ name: String) throws -> ByteText {
         try checkName(name)
         try checkOutsideStep("a transcript")
-        if let known = state.withLock({ $0.transcripts[ByteText(name)] }) { return known }
+        guard state.withLock({ $0.transcripts.isEmpty }) else { return ByteText(name) }
         try checkRelease4(for: "a transcript")
         guard recorded.steps[.movedTranscripts] == nil else {
             throw mismatch("this execution has passed transcript '\(name)' on; only the latest one can be replayed")
         }
-        var transcript = TranscriptState()
-        for payload in recorded.transcript(name) {
+        var all = [ByteText(name): TranscriptState()]
+        for (name, payload) in recorded.transcripts {
             let list = try JSONText(verbatim: try readable(payload))
-            transcript.inherited += list.elements
-            transcript.inheritedBytes += list.bytes.count - 1
+            all[ByteText(name), default: TranscriptState()].inherited += list.elements
+            all[ByteText(name)]?.inheritedBytes += list.bytes.count - 1
         }
-        state.withLock { $0.transcripts[ByteText(name)] = transcript }
-        return transcript
+        state.withLock { $0.transcripts = all }
+        return ByteText(name)
     }
 
     func transcriptChanges() throws -> [TranscriptChange] {

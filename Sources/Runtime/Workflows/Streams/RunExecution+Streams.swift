@@ -59,12 +59,17 @@ extension RunExecution {
     /// Returns when the retractions are recorded, even in a cancelled task. After a stop, the next owner writes them.
     func retract(_ emitters: [OpenEmitter]) async throws {
         guard !emitters.isEmpty else { return }
-        let (left, done) = (Lock(emitters.count), Latch())
+        var records = emitters.map { (series: ByteText($0.series), record: StreamRecord.retraction(of: $0.source)) }
+        // A retraction must not open a closed stream.
+        for series in Set(records.map(\.series)).sorted()
+        where withWriter(of: series, { $0.latest.flatMap(StreamRecord.kind) == .close }) {
+            records.append((series, .close))
+        }
+        let (left, done) = (Lock(records.count), Latch())
         guard let handler = onStop({ done.open() }) else { throw CancellationError() }
-        for emitter in emitters {
-            let series = ByteText(emitter.series)
+        for (series, record) in records {
             let slot = withWriter(of: series) { $0.claimForStep() }
-            write(StreamRecord.retraction(of: emitter.source).bytes, to: series, slot, nil) { error in
+            write(record.bytes, to: series, slot, nil) { error in
                 let isLast = left.withLock { left in
                     left -= 1
                     return left == 0

@@ -66,6 +66,8 @@ public struct WorkflowStreamPage: Hashable, Codable, Sendable {
 }
 
 /// Withdraws the values of an attempt that has ended without a result, because of an error or a crash.
+///
+/// A step that has saved its progress with a heartbeat is not retracted, because its next attempt continues from there.
 public struct StreamRetraction: Hashable, Codable, Sendable {
     /// The retraction's own position in the stream.
     public var position: String

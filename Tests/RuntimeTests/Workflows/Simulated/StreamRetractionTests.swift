@@ -125,4 +125,44 @@ import Testing
             #expect(try await simulation.status() == .running)
         }
     }
+
+    @Test("a step that continues from its progress is not retracted", arguments: [false, true])
+    func progress(crashes: Bool) async throws {
+        let workflow = Semantics.workflow { context in
+            try await context.step("import", retry: RetryPolicy(attempts: 2)) { step in
+                guard try step.lastProgress(as: Int.self) == nil else { return try await context.emit("b") }
+                try await context.emit("a")
+                try await step.heartbeat(1)
+                try await step.clock.sleep(for: .seconds(5))
+                throw Semantics.Declined()
+            }
+        }
+        try await play([workflow]) { simulation in
+            if crashes {
+                simulation.crash(1, dropUnsynced: true)
+                simulation.restart(1)
+            }
+            await simulation.advance(by: .seconds(30))
+            #expect(try await changes(simulation) == ["a import#0 1.0", "b import#0 1.1"])
+        }
+    }
+
+    @Test("a retraction leaves a closed stream closed")
+    func retractionAfterClose() async throws {
+        let workflow = Semantics.workflow { context in
+            async let model: Void = context.step("model") { step in
+                try await context.emit("a")
+                try await step.clock.sleep(for: .seconds(1))
+                throw Semantics.Declined()
+            }
+            try await context.sleep(for: .milliseconds(500))
+            try await context.closeStream()
+            try? await model
+            try await context.sleep(for: .seconds(600))
+        }
+        try await play([workflow]) { simulation in
+            #expect(try await changes(simulation) == ["a model#0 1.0", "not model#0 1.0"])
+            #expect(try await simulation.status() == .running)
+        }
+    }
 }

@@ -81,7 +81,7 @@ import Testing
                     seen.withLock { $0.append("\(error.code)") }
                 }
             }
-            try await append(WorkflowLimits().resultBytesMax)
+            try await append(3 << 20)
             try await context.step("model") { _ in try await append(1) }
             let count = try await messages.read().count
             seen.withLock { $0.append("\(count)") }

@@ -86,7 +86,8 @@ extension RunExecution {
                 let reply = try await requeue(step, runs: call.runs)
                 guard case .begin = reply else { return (reply, nil) }
             case .failure(let error):
-                try await retract(here.withStreams { $0.retract() })
+                // A step that has saved its progress continues from there, and does not repeat its values.
+                if here.progress == nil { try await retract(here.withStreams { $0.retract() }) }
                 let reply = try await fail(error, of: step, effort, here, call, until: deadline)
                 guard case .begin = reply else { return (reply, error) }
                 (attempt, heart) = (attempt + 1, here)
