@@ -10,7 +10,7 @@ enum Main {
                 patch, mismatch,
                 parallel, race, timeouts, cancellation, cancelledStep, saga, maps, branches, countdown, scopes,
                 sum, account, awakeables, double, children, parent, parentSwift, onlySwift, counter, objects, tasks,
-                cart, facts, tidy, cancelChildren, throttled,
+                cart, facts, tidy, cancelChildren, throttled, retraction, transcripts,
                 orderProcessing, benchmarkSteps, portableSwift, sendPortableSwift,
             ], services: [beacon])
     }

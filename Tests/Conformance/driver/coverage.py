@@ -36,6 +36,8 @@ _FRAMES = {
     "CHECKPOINT": '.checkpoint("stage", "',
     "LATEST": '.checkpoint("stage", as:',
     "EMIT": ".emit(",
+    "CLOSE_STREAM": ".closeStream(",
+    "TRANSCRIPT": ".transcript(",
     "SET_ATTRIBUTES": ".setAttributes(",
     "ATTRIBUTES": "context.attributes",
     "RECEIVE": ".receive(word",

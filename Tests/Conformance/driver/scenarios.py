@@ -392,4 +392,35 @@ HANDLERS = [
     Scenario("retry_after", "throttled", steps("call-1", "call-2"), returns(2)),
 ]
 
-SCENARIOS = STEPS + BRANCHES + MESSAGES + HANDLERS
+FIRST_DRAFT = {"step": "draft#0", "attemptId": "1.0"}
+
+STREAMS = [
+    Scenario(
+        "retraction",
+        "retraction",
+        [
+            Step("draft-1"),
+            Until({"events": [{"value": "draft-1"} | FIRST_DRAFT], "retraction": FIRST_DRAFT}, "/stream?wait=0s"),
+            Step("draft-2"),
+            Together(
+                Until({"events": [{"value": "draft-2", "attemptId": "1.2"}]}, "/stream?after=1.1&wait=0s"),
+                Until({"events": [], "ended": True}, "/stream?after=1.2&wait=0s"),
+            ),
+            Step("end"),
+        ],
+        returns("draft-2"),
+    ),
+    Scenario(
+        "transcripts",
+        "transcripts",
+        [
+            Together(Effect("turn-2"), Until({"execution": 2})),
+            Together(Effect("turn-1"), Until({"execution": 3})),
+            Step("turn-0"),
+        ],
+        returns(["ask wait turn-2 ask wait turn-1 ask wait turn-0", "turn-1 turn-0"]),
+        2,
+    ),
+]
+
+SCENARIOS = STEPS + BRANCHES + MESSAGES + HANDLERS + STREAMS
