@@ -60,7 +60,9 @@ func (u Update[I, O]) HandleValidated(
 func WaitForHandlers(w *Context, opts ...Option) error {
 	o, err := collect("WaitForHandlers", "StopHandling", opts)
 	if err == nil {
-		_, err = w.perform(wire.Frame{Kind: wire.AwaitHandlers}, &o, nil)
+		err = w.finishIfDeferred("WaitForHandlers", func() ([]byte, error) {
+			return w.perform(wire.Frame{Kind: wire.AwaitHandlers}, &o, nil)
+		})
 	}
 	return err
 }

@@ -220,7 +220,9 @@ func (c *Child[O]) Result(w *Context) (output O, err error) {
 func (c *Child[O]) Cancel(w *Context, opts ...Option) error {
 	o, err := collect("Cancel", "NoWait", opts)
 	if err == nil {
-		_, err = c.handle.perform(w, wire.Frame{Kind: wire.CancelChild}, &o, nil)
+		err = w.finishIfDeferred("Child.Cancel", func() ([]byte, error) {
+			return c.handle.perform(w, wire.Frame{Kind: wire.CancelChild}, &o, nil)
+		})
 	}
 	return err
 }

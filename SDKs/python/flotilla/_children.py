@@ -5,6 +5,8 @@ from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, overload
 
 from . import _encoding, _headers
 from . import _frames as frames
+from ._calls import Call
+from ._cleanup_waits import finish_in_cleanup
 from ._decoding import Decoder, decoder, parse
 from ._encoding import Duration, checked_attributes, duration, present
 from ._execution import required
@@ -66,9 +68,14 @@ class Child(Generic[Out]):
 
     async def cancel(self, *, wait: bool = True) -> None:
         """Cancels the child, and waits until it has cleaned up. `result` then tells how it has ended."""
-        call = required("cancel").call_before_owed(frames.CANCEL_CHILD, "", _encoding.options(of=self._call, wait=wait))
-        call.is_cancellable = not call.branch.owed
-        await call.reply()
+        execution = required("cancel")
+
+        def make() -> Call:
+            call = execution.call_before_owed(frames.CANCEL_CHILD, "", _encoding.options(of=self._call, wait=wait))
+            call.is_cancellable = not call.branch.owed
+            return call
+
+        await finish_in_cleanup(execution, make)
 
 
 @overload

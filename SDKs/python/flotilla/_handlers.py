@@ -11,6 +11,8 @@ from typing import Any
 from . import _failures, _field_sets, _headers, _interceptors
 from . import _frames as frames
 from ._arguments import Arguments
+from ._calls import Call
+from ._cleanup_waits import finish_in_cleanup
 from ._codec import Codec
 from ._continuation import is_shielded
 from ._decoding import Decoder, convert, parse
@@ -221,6 +223,11 @@ async def wait_for_handlers(*, stop: bool = False) -> None:
     With `stop`, this execution starts no further handler. After `continue_as_new`, the next one gets their messages.
     After a return, those are lost.
     """
-    call = required("wait_for_handlers").call(frames.AWAIT_HANDLERS, "", options(stop=stop))
-    call.awaits_handlers = True
-    await call.reply()
+    execution = required("wait_for_handlers")
+
+    def make() -> Call:
+        call = execution.call(frames.AWAIT_HANDLERS, "", options(stop=stop))
+        call.awaits_handlers = True
+        return call
+
+    await finish_in_cleanup(execution, make)

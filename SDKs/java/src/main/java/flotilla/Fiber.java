@@ -186,8 +186,25 @@ final class Fiber implements Runnable {
 
     /** Makes a call, and returns its VALUE frame. */
     Frame call(Frame call) {
+        if (call.kind == Wire.CANCEL_CHILD || call.kind == Wire.AWAIT_HANDLERS) return finishInCleanup(call);
         send(call);
         return value(next());
+    }
+
+    /** Makes a call that is safe to repeat. In cleanup, it leaves a cancellation to the next call, as a step does. */
+    private Frame finishInCleanup(Frame call) {
+        if (execution.handlers != null && execution.handlers.haveCancelled(this) && Cleanup.isRunning()) {
+            return callScope(new Frame(Wire.SHIELD), () -> finishInCleanup(call));
+        }
+        boolean hadHeard = hasHeard;
+        send(call);
+        Frame reply = next();
+        if (!hadHeard && hasHeard && reply.kind != Wire.VALUE && Cleanup.isRunning()) {
+            send(call);
+            reply = next();
+            hasHeard = false;
+        }
+        return value(reply);
     }
 
     boolean patched(String change) {

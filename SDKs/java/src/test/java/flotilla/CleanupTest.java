@@ -20,6 +20,9 @@ class CleanupTest {
         void run(WorkflowContext w) throws Exception;
     }
 
+    private static final Signal<String> WORD = Signal.of("word", String.class);
+    private static final Workflow<Void, String> BLOCKED = workflow("blocked", w -> w.receive(WORD));
+
     private final List<String> effects = new CopyOnWriteArrayList<>();
     private final AtomicBoolean isInLastStep = new AtomicBoolean();
 
@@ -44,9 +47,10 @@ class CleanupTest {
         for (boolean replaysAlways : List.of(false, true)) {
             effects.clear();
             isInLastStep.set(false);
-            try (Node node = node(workflow).replayAlways(replaysAlways).open()) {
+            try (Node node = node(workflow, BLOCKED).replayAlways(replaysAlways).open()) {
                 Run<String> run = start(node, workflow);
                 eventually(isInLastStep::get);
+                get(run.signal(WORD, "block"));
                 get(run.cancel("test"));
                 assertEquals(RunStatus.CANCELLED, settled(run).status());
                 assertEquals(expected, effects);
@@ -81,6 +85,60 @@ class CleanupTest {
                 last(w);
             }
         });
+    }
+
+    @Test
+    void cancellingChildrenInCleanupLeavesTheCancellationToTheNextCall() {
+        assertCancelled(List.of("unlock"), w -> {
+            var children = List.of(w.child(BLOCKED, null), w.child(BLOCKED, null));
+            try {
+                last(w);
+            } finally {
+                children.forEach(Child::cancel);
+                effect(w, "unlock");
+            }
+        });
+    }
+
+    @Test
+    void waitingForABlockedHandlerInCleanupLeavesTheCancellationToTheNextCall() {
+        assertCancelled(List.of("unlock"), w -> {
+            w.handle(WORD, word -> w.await("never", () -> false));
+            try {
+                last(w);
+            } finally {
+                w.awaitHandlers();
+                effect(w, "unlock");
+            }
+        });
+    }
+
+    @Test
+    void cleanupGetsPastItsWaitsAfterAHandlerHasFailed() {
+        Workflow<Void, String> workflow = workflow("cleaning", w -> {
+            Child<String> child = w.child(BLOCKED, null);
+            w.handle(WORD, word -> {
+                w.await("failure", () -> word.equals("fail"));
+                throw new Exception(word);
+            });
+            try {
+                return child.result();
+            } finally {
+                child.cancel();
+                w.awaitHandlers();
+                effect(w, "unlock");
+            }
+        });
+        for (boolean replaysAlways : List.of(false, true)) {
+            effects.clear();
+            try (Node node = node(workflow, BLOCKED).replayAlways(replaysAlways).open()) {
+                Run<String> run = start(node, workflow);
+                get(run.signal(WORD, "block"));
+                get(run.signal(WORD, "fail"));
+                assertEquals(RunStatus.FAILED, settled(run).status());
+                assertEquals(List.of("unlock"), effects);
+            }
+        }
     }
 
     @Test
