@@ -45,6 +45,8 @@ class Invocation(NamedTuple):
     result: Codec | None
     at_most_once: bool
     is_transactional: bool = False
+    #: Runs in place of `function` if the step has a summary.
+    summarized: Callable[[], Any] | None = None
 
 
 class Attempt(Work):
@@ -89,7 +91,7 @@ class Attempt(Work):
             # Its settings are mutable, and a replay would lack what the step changes.
             context.run(lambda: decimal.setcontext(decimal.getcontext().copy()))
         context.run(current.set, self)
-        function, is_async = self.invocation.function, self.invocation.is_async
+        function, is_async = self.invocation.summarized or self.invocation.function, self.invocation.is_async
         if self.host.interceptors:
             function = _interceptors.around_step(self.execution, self.invocation.name, function, is_async)
         if self.invocation.context and not is_async:

@@ -8,7 +8,17 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from . import _cleanup, _defaults, _error_classes, _failures, _field_sets, _refusals, _renames, _tracebacks
+from . import (
+    _agent_frameworks,
+    _cleanup,
+    _defaults,
+    _error_classes,
+    _failures,
+    _field_sets,
+    _refusals,
+    _renames,
+    _tracebacks,
+)
 from . import _frames as frames
 from ._calls import Call, Timer
 from ._continuation import Continuation
@@ -51,6 +61,8 @@ class Execution(WorkflowLoop):
     #: A handler's failure has cancelled the function's scope, in which only shielded calls still run.
     is_abandoned = False
     turn_flags = 0
+    #: What the adapters of agent frameworks keep for this execution.
+    agent_state: dict[object, Any] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
     observe_end: Callable[[BaseException | None], None] | None = None
 
@@ -286,7 +298,7 @@ class Execution(WorkflowLoop):
         for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes):
             table.clear()
         self._main = self._start = self.continuation = self._own_error = self._interruption = None
-        self.handlers = self.observe_end = None
+        self.handlers = self.observe_end = self.agent_state = None
 
     # Calls
 
@@ -341,6 +353,8 @@ class Execution(WorkflowLoop):
         """Makes a call for the current task, which must await its `reply()` at once."""
         branch = self.branch()
         branch.raise_owed()
+        if branch.has_heard and self._is_agent_going_on(branch):
+            branch.has_heard = False
         number = self.last_number + 1
         if self.is_replaying and kind in _EFFECTS:
             self._note_handler(branch, number)
@@ -356,6 +370,14 @@ class Execution(WorkflowLoop):
             # Adding or removing a patch must not change the order in which tasks run.
             self.is_held = self.patches.get(name, self.is_upgraded)
         return call
+
+    def _is_agent_going_on(self, branch: Branch) -> bool:
+        """Agent frameworks turn a cancellation into text for the model. Their next call is no cleanup."""
+        if branch.cleaner is not None or branch.cleans_for is not None or branch.scope.is_shielded():
+            return False
+        if (problem := sys.exception()) is not None and _failures.wrapped_cancellation(problem):
+            return False
+        return _agent_frameworks.is_calling(WorkflowLoop.run.__code__) and not _cleanup.is_running()
 
     def call_later(self, delay: float, callback: Any, *args: Any, context: Context | None = None) -> Timer:  # type: ignore[override]
         branch = asyncio.current_task(self)
@@ -687,6 +709,11 @@ def running() -> Execution | None:
     """Returns the execution whose code is running, if any."""
     loop = asyncio._get_running_loop()
     return loop if type(loop) is Execution else None
+
+
+def in_workflow() -> bool:
+    """Whether workflow code is running. That is false inside a step."""
+    return running() is not None
 
 
 def required(what: str) -> Execution:

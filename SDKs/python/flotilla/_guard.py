@@ -46,6 +46,8 @@ _HARMLESS = frozenset(
     "coverage",
     "_pytest",
 }
+# These start a thread that exports the traces of agents.
+_TRACERS = ("agents.tracing.", "langchain_core.tracers.langchain", "langsmith.run_trees")
 # These load tables at their first use. A refusal would depend on what the process has done before.
 _LAZY_PACKAGES = frozenset(["pytz", "dateutil", "tzlocal", "babel"])
 _LAZY_FUNCTIONS = frozenset([("mimetypes", "init")])
@@ -101,7 +103,7 @@ def _audit(event: str, arguments: tuple[object, ...]) -> None:
             return
         if package in _LAZY_PACKAGES or (package, frame.f_code.co_name) in _LAZY_FUNCTIONS:
             return
-        if _failures.is_signal_handler(frame):
+        if _failures.is_signal_handler(frame) or str(frame.f_globals.get("__name__")).startswith(_TRACERS):
             return
         frame = frame.f_back
     raise execution.refusal(

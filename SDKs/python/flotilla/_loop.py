@@ -8,7 +8,7 @@ import logging
 import sys
 import types
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Generator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextvars import Context
 from typing import Any, Literal, NoReturn, cast
 
@@ -22,6 +22,9 @@ log = logging.getLogger("flotilla")
 _ROUNDS_MAX = 500_000
 _UNWINDINGS_MAX = 100
 _STOPPED_PATCH = "flotilla.await-stopped-task"
+
+#: The modules for which `run_in_executor` runs its function at once, as workflow code. Adapters add to it.
+inline_executor_callers: set[str] = set()
 
 ScopeKind = Literal["plain", "saga", "failing saga", "handler", "shield"]
 
@@ -502,6 +505,21 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             )
         return handle
 
+    def call_soon_threadsafe(self, callback: Any, *args: Any, context: Context | None = None) -> asyncio.Handle:  # type: ignore[override]
+        if asyncio._get_running_loop() is not self:
+            _refuse("threads")(self)
+        return self.call_soon(callback, *args, context=context)
+
+    def run_in_executor(self, executor: Any, func: Any, *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]
+        if sys._getframe(1).f_globals.get("__name__") not in inline_executor_callers:
+            _refuse("threads")(self)
+        # A plain `def` step returns a coroutine here.
+        if isinstance(result := func(*args), Coroutine):
+            return self.create_task(result)
+        future = self.create_future()
+        future.set_result(result)
+        return future
+
     def create_future(self) -> asyncio.Future[Any]:
         future = OrderedFuture(loop=self)
         future.number = self._created = self._created + 1
@@ -628,7 +646,6 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
 
 
 _REFUSED = {
-    "threads": "run_in_executor call_soon_threadsafe",
     "subprocesses": "subprocess_exec subprocess_shell",
     "signal handlers": "add_signal_handler remove_signal_handler",
     "file descriptors": "add_reader add_writer connect_read_pipe connect_write_pipe",

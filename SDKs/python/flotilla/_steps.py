@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, overload
 
-from . import _cleanup, _defaults, _django, _dropped_calls, _field_sets, _refusals
+from . import _agent_frameworks, _cleanup, _defaults, _django, _dropped_calls, _field_sets, _refusals
 from . import _frames as frames
 from ._annotations import Annotation
 from ._attempts import Invocation, NestedCalls, current
@@ -24,6 +24,7 @@ from ._loop import Branch
 from ._records import patched, sleep
 from ._shield import shield
 from ._step_hazards import Hazards
+from ._summaries import summarized
 from ._unions import mix_up
 from ._wrappers import warn_if_wrapped
 from .errors import FlotillaError, InvalidInput, RunCancelled
@@ -103,6 +104,9 @@ class Step(Generic[P, R]):
     """
 
     _is_transactional = False
+    _summary: Callable[..., str] | None = None
+    # With `__code__`, these make `inspect` take a step for a function.
+    __defaults__ = __kwdefaults__ = None
 
     def __init__(self, function: Callable[..., Any], name: str | None, retry: Retry | None, at_most_once: bool) -> None:
         #: `staticmethod` or `classmethod`, if that decorator is below the step's.
@@ -149,10 +153,15 @@ class Step(Generic[P, R]):
         key: object = None,
         retry: Retry | None = None,
         at_most_once: bool | None = None,
+        summary: Callable[..., str] | None = None,
     ) -> Self:
         """Returns this step with other options. A `key` identifies a call by a value instead of its position."""
         copy = self._copy()
         copy.name = self.name if name is None else name
+        if summary is not None:
+            if not callable(summary) or inspect.iscoroutinefunction(summary):
+                raise TypeError(f"summary must be a plain function of the step's arguments, not {summary!r}")
+            copy._summary = summary
         copy._configure(
             self._key if key is None else key,
             retry or self._retry,
@@ -180,6 +189,8 @@ class Step(Generic[P, R]):
             return self
         bound = self._copy()
         bound.function = types.MethodType(self.function, instance)
+        if self._summary is not None:
+            bound._summary = functools.partial(self._summary, instance)
         bound._describer = self._describer.bound_to(instance)
         return bound
 
@@ -219,6 +230,13 @@ class Step(Generic[P, R]):
     def _expects_result(self, caller: types.FrameType) -> bool:
         name = getattr(self, "__name__", self.name)
         return not _can_await(caller) and _dropped_calls.expects_result(caller.f_code, caller.f_lasti, name)
+
+    @property
+    def __code__(self) -> types.CodeType:
+        """Tells agent frameworks to await an async step. Decorators must not learn that, as `_wrappers` explains."""
+        if self._is_async and _agent_frameworks.asks_if_async(sys._getframe(1)):
+            return Step._record.__code__
+        raise AttributeError("__code__")
 
     def __repr__(self) -> str:
         return f"<step {self.name}>"
@@ -275,6 +293,9 @@ class Step(Generic[P, R]):
             result,
             self._at_most_once,
             self._is_transactional,
+            None
+            if self._summary is None
+            else summarized(self.name, function, self._is_async, self._summary, args, kwargs),
         )
         if execution.trace is not None and not execution.is_over:
             shown = [_show(each) for each in args] + [f"{name}={_show(each)}" for name, each in kwargs.items()]
@@ -419,24 +440,45 @@ def step(
     name: str | None = None,
     retry: Retry | None = None,
     at_most_once: bool = False,
+    summary: Callable[..., str] | None = None,
 ) -> Step[P, R]: ...
 @overload
 def step(
-    function: Callable[P, R], /, *, name: str | None = None, retry: Retry | None = None, at_most_once: bool = False
+    function: Callable[P, R],
+    /,
+    *,
+    name: str | None = None,
+    retry: Retry | None = None,
+    at_most_once: bool = False,
+    summary: Callable[..., str] | None = None,
 ) -> Step[P, R]: ...
 @overload
-def step(*, name: str | None = None, retry: Retry | None = None, at_most_once: bool = False) -> _Decorator: ...
 def step(
-    function: Any = None, /, *, name: str | None = None, retry: Retry | None = None, at_most_once: bool = False
+    *,
+    name: str | None = None,
+    retry: Retry | None = None,
+    at_most_once: bool = False,
+    summary: Callable[..., str] | None = None,
+) -> _Decorator: ...
+def step(
+    function: Any = None,
+    /,
+    *,
+    name: str | None = None,
+    retry: Retry | None = None,
+    at_most_once: bool = False,
+    summary: Callable[..., str] | None = None,
 ) -> Any:
     """Declares a step. An `async def` step runs on the application's loop, and a plain `def` step on a thread.
 
     A step runs again if its node is lost before the outcome is recorded. With `at_most_once`, it raises
     `OutcomeUnknown` instead. The result passes through JSON, and the return annotation decodes it.
+    `summary` takes the step's arguments, and returns a line for the dashboard.
     """
     if function is None:
-        return lambda function: Step(function, name, retry, at_most_once)
-    return Step(function, name, retry, at_most_once)
+        return lambda function: step(function, name=name, retry=retry, at_most_once=at_most_once, summary=summary)
+    declared: Step[..., Any] = Step(function, name, retry, at_most_once)
+    return declared if summary is None else declared.options(summary=summary)
 
 
 async def poll(

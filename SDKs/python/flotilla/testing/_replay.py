@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -17,6 +18,8 @@ from .._workflows import Workflow
 from . import _state
 
 _SHOWN_MAX = 300
+# The token of an awakeable names the place of its run, which a replay lacks.
+_TOKEN = re.compile(r"awk_[\w-]{20,}")
 
 
 class ReplayMismatch(AssertionError):
@@ -55,7 +58,7 @@ class _Replayer(Session):
         problem = (await self.request("POST", "/host/replay", recording.history))["mismatch"]
         # An open run has got further in one of the two.
         for first, second in zip(recording.trace, self._trace, strict=False):
-            if first != second:
+            if first != second and _TOKEN.sub("", first) != _TOKEN.sub("", second):
                 problem = (
                     f"it did {first[:_SHOWN_MAX]}, but the replay did {second[:_SHOWN_MAX]}. Look for a clock, "
                     "a random number, a global variable or the order of a set in workflow code"
