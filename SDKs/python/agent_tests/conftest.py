@@ -1,0 +1,33 @@
+"""Points every client at the mock model, and turns telemetry off before a framework is imported."""
+
+import os
+import re
+import threading
+from collections.abc import Iterator
+
+import pytest
+
+from model_server import ModelServer
+
+os.environ.update(OPENAI_AGENTS_DISABLE_TRACING="1", OTEL_SDK_DISABLED="true", PYDANTIC_AI_NO_BANNER="1")
+os.environ.update({f"{prefix}_TRACING{end}": "false" for prefix in ("LANGSMITH", "LANGCHAIN") for end in ("", "_V2")})
+os.environ.update(NO_PROXY="127.0.0.1", no_proxy="127.0.0.1", OPENAI_API_KEY="unused")
+os.environ.update(PYDANTIC_AI_REQUIRE_CONFORMANCE_EXTRAS="1")
+
+
+@pytest.fixture(scope="session")
+def running_server() -> Iterator[ModelServer]:
+    with ModelServer() as server:
+        os.environ.update(OPENAI_BASE_URL=server.url, OPENAI_API_BASE=server.url)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+@pytest.fixture(autouse=True)
+def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Iterator[ModelServer]:
+    """Also fails a test in which Flotilla has warned of anything but a failure."""
+    running_server.reset()
+    yield running_server
+    logged = [each.getMessage() for each in caplog.get_records("call") if each.name.startswith(("flotilla", "asyncio"))]
+    assert [line for line in logged if not re.search("has failed|paused|data in memory", line)] == []

@@ -1,0 +1,124 @@
+"""An OpenAI-compatible model on loopback. The last user message is its script.
+
+A script has rounds that `;` separates. A round names the tools to call at once. The answer then lists their results.
+"""
+
+import contextlib
+import json
+import re
+import uuid
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+
+class ModelServer(ThreadingHTTPServer):
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), _Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}/v1"
+        self.reset()
+
+    def reset(self) -> None:
+        self.requests: list[dict[str, Any]] = []
+        #: The statuses and headers of the next responses.
+        self.failures: list[tuple[int, dict[str, str]]] = []
+        #: The next streamed answer stops after its first word, until the client goes away.
+        self.stalls = False
+
+
+def _text(content: Any) -> str:
+    return content if isinstance(content, str) else "".join(part["text"] for part in content)
+
+
+def _reply(request: dict[str, Any]) -> dict[str, Any]:
+    messages = request["messages"]
+    start = max(index for index, each in enumerate(messages) if each["role"] == "user")
+    rounds = _text(messages[start]["content"]).split(";")
+    rounds = rounds[sum(each["role"] == "assistant" for each in messages[start:]) :]
+    tools = {each["function"]["name"]: each["function"]["parameters"] for each in request.get("tools", [])}
+    calls = [
+        {"name": name, "arguments": json.dumps(dict.fromkeys(tools[name].get("properties", ()), "A1"))}
+        for name in (rounds[0].split() if rounds else [])
+        if name in tools
+    ]
+    if calls:
+        numbered = enumerate(calls)
+        return {
+            "tool_calls": [{"index": n, "id": uuid.uuid4().hex, "type": "function", "function": f} for n, f in numbered]
+        }
+    if request.get("response_format"):
+        return {"content": '{"order": "A1"}'}
+    return {
+        "content": "Done: " + ", ".join(_text(each["content"]) for each in messages[start:] if each["role"] == "tool")
+    }
+
+
+class _Handler(BaseHTTPRequestHandler):
+    server: ModelServer
+
+    def log_message(self, *arguments: object) -> None:
+        pass
+
+    def _begin(self, status: int, kind: str, headers: dict[str, str]) -> None:
+        self.send_response(status)
+        for name, value in (headers | {"Content-Type": kind}).items():
+            self.send_header(name, value)
+        self.end_headers()
+
+    def do_POST(self) -> None:
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.server.requests.append(request)
+        with contextlib.suppress(ConnectionError):
+            if self.server.failures:
+                status, headers = self.server.failures.pop(0)
+                # The client library's own retries would hide those under test.
+                self._begin(status, "application/json", headers | {"x-should-retry": "false"})
+                self.wfile.write(b'{"error": {"message": "no"}}')
+            elif self.path.endswith("/responses"):
+                self._respond(request)
+            else:
+                self._answer(request, _reply(request))
+
+    def _respond(self, request: dict[str, Any]) -> None:
+        """The Responses API reasons and calls the first tool, and then answers with its result."""
+        last, common = request["input"][-1], {"id": "item", "status": "completed"}
+        events: list[dict[str, Any]] = []
+        if "output" in last:
+            text = {"type": "output_text", "text": last["output"], "annotations": []}
+            output = [common | {"type": "message", "role": "assistant", "content": [text]}]
+            events.append({"type": "response.output_text.delta", "delta": last["output"]})
+        else:
+            call = {"type": "function_call", "name": request["tools"][0]["name"], "arguments": "{}", "call_id": "call"}
+            output = [{"type": "reasoning", "id": "thought", "summary": [], "encrypted_content": "x"}, common | call]
+        response = {"id": "response", "object": "response", "status": "completed", "output": output}
+        if not request.get("stream"):
+            self._begin(200, "application/json", {})
+            self.wfile.write(json.dumps(response).encode())
+            return
+        self._begin(200, "text/event-stream", {})
+        for event in *events, {"type": "response.completed", "response": response}:
+            self.wfile.write(f"data: {json.dumps(event)}\n\n".encode())
+
+    def _answer(self, request: dict[str, Any], reply: dict[str, Any]) -> None:
+        head = {"id": uuid.uuid4().hex, "created": 1, "model": request["model"]}
+        usage = {"usage": {"prompt_tokens": 2, "completion_tokens": 1, "total_tokens": 3}}
+        end = {"index": 0, "finish_reason": "stop" if "content" in reply else "tool_calls"}
+        if not request.get("stream"):
+            self._begin(200, "application/json", {})
+            choice = end | {"message": {"role": "assistant", "content": None} | reply}
+            self.wfile.write(json.dumps(head | usage | {"object": "chat.completion", "choices": [choice]}).encode())
+            return
+
+        def send(choice: dict[str, Any], **more: object) -> None:
+            chunk = head | more | {"object": "chat.completion.chunk", "choices": [choice]}
+            self.wfile.write(f"data: {json.dumps(chunk)}\n\n".encode())
+
+        self._begin(200, "text/event-stream", {})
+        send({"index": 0, "delta": {"role": "assistant"} | ({} if "content" in reply else reply)})
+        for word in re.findall(r"\S+\s*", reply.get("content", "")):
+            stalls, self.server.stalls = self.server.stalls, False
+            send({"index": 0, "delta": {"content": word}})
+            if stalls:
+                self.rfile.read()
+                return
+        send(end | {"delta": {}}, **usage)
+        self.wfile.write(b"data: [DONE]\n\n")

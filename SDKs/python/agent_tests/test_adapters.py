@@ -1,0 +1,147 @@
+"""What all three adapters do alike."""
+
+import asyncio
+import re
+import threading
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import flotilla
+from flotilla.agents import ApprovalRequest, Text, ToolCall, ToolResult, answer
+from model_server import ModelServer
+from shops import SHOPS, events_of, result_of, started
+
+pytestmark = pytest.mark.flotilla
+
+
+@pytest.fixture(params=SHOPS)
+def shop(request: pytest.FixtureRequest) -> Any:
+    return SHOPS[request.param]
+
+
+async def test_plain_tools_run_in_parallel_on_threads_and_emit_events(shop: Any, server: ModelServer) -> None:
+    both = threading.Barrier(2)
+
+    def lookup(order: str) -> str:
+        both.wait(20)
+        return f"found {order}"
+
+    async with started(shop(lookup), "lookup lookup") as run:
+        assert await run.result(timeout=30) == "Done: found A1, found A1"
+        assert "".join(each.text for each in await events_of(run, Text)) == "Done: found A1, found A1"
+        calls, results = await events_of(run, ToolCall), await events_of(run, ToolResult)
+    assert [(each.name, each.arguments) for each in calls] == [("lookup", {"order": "A1"})] * 2
+    assert set(results) == {ToolResult(each.call_id, "lookup", "found A1") for each in calls}
+    assert len(server.requests) == 2
+
+
+async def test_the_model_reads_the_same_result_in_a_workflow_as_outside(shop: Any) -> None:
+    async def think() -> dict[str, Any]:
+        return {"reasoning": 1.0, "answer": (2, None)}
+
+    ask = shop(think)
+    assert await result_of(ask, "think") == await ask("think")
+
+
+async def test_each_call_has_its_own_approval_which_survives_a_replay(shop: Any, server: ModelServer) -> None:
+    refunds = []
+
+    async def refund(order: str) -> str:
+        refunds.append(order)
+        return "refunded"
+
+    async with started(shop(refund), "refund refund") as run:
+        first, second = await events_of(run, ApprovalRequest, 2)
+        assert (first.name, first.arguments, refunds) == ("refund", {"order": "A1"}, [])
+        await run.pause()
+        await run.resume()
+        await answer(run, second.id, False, "only once")
+        await answer(run, first.id, True)
+        assert await run.result(timeout=30) in ("Done: refunded, only once", "Done: only once, refunded")
+    assert (refunds, len(server.requests)) == (["A1"], 2)
+
+
+@pytest.mark.parametrize(("script", "event"), [("", Text), ("refund", ApprovalRequest), ("wait;wait", ToolCall)])
+async def test_a_cancelled_agent_stops_and_may_run_again_as_cleanup(
+    shop: Any, script: str, event: type, server: ModelServer
+) -> None:
+    async def refund() -> None:
+        raise AssertionError
+
+    async def wait() -> None:
+        await flotilla.Signal("never").receive()
+
+    ask, server.stalls = shop(refund, wait, inline=True), not script
+
+    async def politely(script: str) -> None:
+        try:
+            await ask(script)
+        except flotilla.RunCancelled:
+            await ask("goodbye")
+            raise
+
+    async with started(politely, script or "hello") as run:
+        await events_of(run, event, 1)
+        await run.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result(timeout=30)
+    assert [each["messages"][-1]["content"] for each in server.requests] == [script or "hello", "goodbye"]
+
+
+async def test_a_model_waits_for_retry_after_and_stops_at_a_permanent_error(shop: Any, server: ModelServer) -> None:
+    ask, server.failures = shop(), [(429, {"Retry-After": "100"}), (503, {}), (400, {})]
+
+    async def timed(script: str) -> Any:
+        start = await flotilla.now()
+        try:
+            await ask(script)
+        except Exception as error:
+            return [error.status_code, (await flotilla.now() - start).total_seconds() >= 100]
+
+    assert await result_of(timed, "hello") == [400, True]
+    assert len(server.requests) == 3
+
+
+@pytest.mark.parametrize("is_step", [False, True])
+async def test_a_tool_is_retried_by_its_options_or_by_those_of_its_step(shop: Any, is_step: bool) -> None:
+    async def flaky(order: str) -> int:
+        if (attempt := flotilla.current_step().attempt) < 3:
+            raise ConnectionError
+        return attempt
+
+    retry = flotilla.Retry(3, retry_if=lambda error: isinstance(error, ConnectionError))
+    ask = shop(flotilla.step(flaky, retry=retry)) if is_step else shop(flaky, retry=retry)
+    assert await result_of(ask, "flaky") == "Done: 3"
+
+
+async def test_an_interrupted_at_most_once_tool_ends_the_agent(shop: Any, server: ModelServer) -> None:
+    charges = asyncio.Queue[None]()
+
+    async def charge() -> None:
+        charges.put_nowait(None)
+        await asyncio.Event().wait()
+
+    async with started(shop(charge, at_most_once=True), "charge;charge") as run:
+        await events_of(run, ToolCall, 1)
+        await charges.get()
+        await run._session.crash(1)
+        await run._session.restart(1)
+        with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+            await run.result(timeout=30)
+        assert [each.result for each in await events_of(run, ToolResult)] == ["OutcomeUnknown"]
+    assert (charges.qsize(), len(server.requests)) == (0, 1)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_the_code_of_a_guide_runs(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+    # This selects the mock's API.
+    SHOPS[name]()
+    names: dict[str, Any] = {"__name__": __name__}
+    for page in name, "agents":
+        text = (Path(__file__).parents[3] / f"docs/python/{page}.md").read_text()
+        exec("\n".join(re.findall(r"```python\n(.*?)```", text, re.DOTALL)), names)
+    async with asyncio.timeout(60):
+        await names["main"]()
+    assert "Done: refunded A1" in capsys.readouterr().out

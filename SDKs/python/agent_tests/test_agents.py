@@ -1,0 +1,102 @@
+"""The shared module."""
+
+import dataclasses
+from datetime import date
+from typing import Any
+
+import pytest
+
+import flotilla
+from flotilla.agents import Text, answer, approval, events, is_transient, retry_after, text_writer
+from flotilla.agents._calls import Options, record
+from shops import events_of, result_of, started
+
+pytestmark = pytest.mark.flotilla
+
+
+def failure(**members: object) -> Exception:
+    outer = RuntimeError()
+    outer.__cause__ = type("Failure", (Exception,), members)()
+    return outer
+
+
+@pytest.mark.parametrize(
+    ("value", "seconds"),
+    [("2", 2), ("Fri, 01 Jan 2100 00:00:00 GMT", 3600), ("soon", None), ("-1", None), ("nan", None)],
+)
+def test_retry_after_takes_seconds_or_a_date(value: str, seconds: float | None) -> None:
+    assert retry_after(failure(headers={"Retry-After": value})) == seconds
+
+
+def test_a_spent_quota_and_a_mistake_are_not_transient() -> None:
+    assert is_transient(ExceptionGroup("", [failure(status_code=401), ConnectionError()]))
+    assert not is_transient(ExceptionGroup("", [failure(status_code=429, code="insufficient_quota"), TypeError()]))
+
+
+async def test_tokens_are_batched() -> None:
+    @flotilla.step
+    async def speak(text: str) -> None:
+        async with text_writer() as write:
+            for letter in text:
+                write(letter)
+
+    async with started(speak, "x" * 9_000) as run:
+        assert await events_of(run) == [Text("x" * 8_000), Text("x" * 1_000)]
+
+
+async def test_a_timeout_denies_an_approval() -> None:
+    async def ask(name: str) -> bool:
+        return bool(await approval(name, timeout=60))
+
+    assert await result_of(ask, "refund") is False
+
+
+def test_blocking_code_answers_once_by_a_known_id() -> None:
+    @flotilla.workflow
+    async def ask() -> list[bool]:
+        return [bool(await approval("refund")), await flotilla.Signal("end", bool).receive()]
+
+    with flotilla.BlockingNode([ask], memory=True) as node:
+        run = node.start(ask)
+        id = next(run.stream(events)).value.id
+        with pytest.raises(flotilla.NotFound):
+            answer(run, "other", True)
+        with pytest.raises(TypeError):
+            answer(run, id, "no")
+        answer(run, id, False)
+        with pytest.raises(flotilla.AlreadyCompleted):
+            answer(run, id, True)
+        run.signal("end", True)
+        assert run.result(timeout=30) == [False, True]
+
+
+@dataclasses.dataclass
+class Booking:
+    days: list[date]
+    client: object
+    note: Any = None
+
+
+async def test_a_failed_call_keeps_its_changes_and_its_class() -> None:
+    async def book(_: str) -> Any:
+        booking = Booking(days := [], object())
+
+        async def body() -> None:
+            booking.days.append(date(2030, 1, 2))
+            raise TypeError("late")
+
+        with pytest.raises(TypeError, match="late"):
+            await record("book", body, Options(), context=booking)
+        return days[0].year
+
+    assert await result_of(book) == 2030
+
+
+async def test_a_change_that_a_replay_cannot_restore_is_refused() -> None:
+    booking = Booking([], object())
+
+    async def body() -> None:
+        booking.note = date(2030, 1, 2)
+
+    with pytest.raises(flotilla.RunFailed, match="annotate that field"):
+        await result_of(lambda _: record("book", body, Options(), context=booking))

@@ -1,0 +1,166 @@
+"""The features of LangGraph and LangChain in a workflow."""
+
+from typing import Any
+
+import openai
+import pytest
+from langchain.agents import create_agent
+from langchain.agents.middleware import HumanInTheLoopMiddleware
+from langchain_core.messages import ToolMessage, messages_to_dict
+from langchain_openai import ChatOpenAI
+from langgraph.checkpoint.memory import InMemorySaver
+from langgraph.config import get_stream_writer
+from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.prebuilt import ToolNode, ToolRuntime, tools_condition
+from langgraph.store.memory import InMemoryStore
+from langgraph.types import Command, RetryPolicy, interrupt
+from pydantic import BaseModel
+
+import flotilla
+from flotilla.agents import ToolCall
+from flotilla.langgraph import checkpointer, model, tool
+from model_server import ModelServer
+from shops import echo, events_of, refusal_of, result_of, started
+
+pytestmark = pytest.mark.flotilla
+THREAD = {"configurable": {"thread_id": "1"}}
+
+
+class Ticket(BaseModel):
+    order: str
+
+
+def chat(name: str = "mock") -> ChatOpenAI:
+    return model(ChatOpenAI(model=name))
+
+
+def confirm() -> str:
+    """Asks."""
+    return interrupt("Sure?")
+
+
+def graph_with(*tools: Any) -> Any:
+    bound = chat().bind_tools(tools)
+
+    async def think(state: MessagesState) -> Any:
+        get_stream_writer()("thinking")
+        return {"messages": [await bound.ainvoke(state["messages"])]}
+
+    graph = StateGraph(MessagesState).add_node(think, retry_policy=RetryPolicy(retry_on=openai.BadRequestError))
+    graph.add_node(ToolNode(tools, handle_tool_errors=True)).add_conditional_edges("think", tools_condition)
+    return graph.add_edge(START, "think").add_edge("tools", "think").compile(checkpointer())
+
+
+def output(graph: Any, **options: Any) -> Any:
+    async def ask(script: str) -> Any:
+        return (await graph.ainvoke({"messages": [("user", script)]}, THREAD, **options))["messages"][-1].content
+
+    return ask
+
+
+async def test_an_interrupt_keeps_its_id_and_does_not_repeat_a_parallel_tool() -> None:
+    charges = []
+
+    @tool
+    def charge() -> str:
+        """Charges."""
+        charges.append(1)
+        return "charged"
+
+    graph = graph_with(charge, tool(confirm, inline=True))
+
+    async def ask(script: str) -> Any:
+        id = await echo((await graph.ainvoke({"messages": [("user", script)]}, THREAD))["__interrupt__"][0].id)
+        return messages_to_dict((await graph.ainvoke(Command(resume={id: "yes"}), THREAD))["messages"])
+
+    assert (await result_of(ask, "charge confirm"))[-1]["data"]["content"] == "Done: charged, yes"
+    assert charges == [1]
+
+
+async def test_create_agent_works_with_middleware_commands_and_structured_output() -> None:
+    expert = output(create_agent(chat()))
+
+    @tool
+    async def pick(order: str, runtime: ToolRuntime[Ticket]) -> Command:
+        """Picks."""
+        runtime.context.order = order
+        return Command(update={"messages": [ToolMessage(await expert("hello"), tool_call_id=runtime.tool_call_id)]})
+
+    review = HumanInTheLoopMiddleware({"pick": True})
+    agent = create_agent(chat(), [pick], middleware=[review], response_format=Ticket, checkpointer=checkpointer())
+
+    async def ask(script: str) -> Any:
+        await agent.ainvoke({"messages": [("user", script)]}, THREAD)
+        ticket = Ticket(order="")
+        state = await agent.ainvoke(Command(resume={"decisions": [{"type": "approve"}]}), THREAD, context=ticket)
+        return [ticket.order, state["structured_response"].order, messages_to_dict(state["messages"])]
+
+    async with started(ask, "pick;Ticket") as run:
+        assert (await run.result(timeout=30))[:2] == ["A1", "A1"]
+        assert [each.arguments for each in await events_of(run, ToolCall)] == [{"order": "A1"}]
+
+
+async def test_a_fallback_sees_the_models_own_error(server: ModelServer) -> None:
+    server.failures = [(404, {})]
+    first, spare = (chat(name).with_structured_output(Ticket) for name in ("mock", "spare"))
+    chain = first.with_fallbacks([spare], exceptions_to_handle=(openai.NotFoundError,)) | (lambda each: each.order)
+    assert await result_of(chain.ainvoke, "hello") == "A1"
+    assert [each["model"] for each in server.requests] == ["mock", "spare"]
+
+
+async def test_a_graph_streams_and_retries_a_node(server: ModelServer) -> None:
+    graph, server.failures = graph_with(), [(400, {})]
+
+    async def ask(script: str) -> Any:
+        parts = graph.astream({"messages": [("user", script)]}, THREAD, stream_mode=["custom", "messages"])
+        return [part if mode == "custom" else part[0].content async for mode, part in parts]
+
+    assert await result_of(ask, "hello") == ["thinking", "thinking", "Done: "]
+
+
+async def test_steps_can_be_nodes() -> None:
+    @flotilla.step
+    def plain(state: Ticket) -> dict[str, str]:
+        return {"order": state.order + str(flotilla.current_step().attempt)}
+
+    @flotilla.step
+    async def last(state: Ticket) -> Ticket:
+        return state
+
+    graph = StateGraph(Ticket).add_sequence([("plain", plain), ("last", last)]).add_edge(START, "plain").compile()
+    assert await result_of(lambda order: graph.ainvoke({"order": order}), "A") == {"order": "A1"}
+
+
+async def test_the_model_learns_of_invalid_arguments() -> None:
+    @tool
+    def count(number: int) -> None:
+        """Counts."""
+
+    ask = output(create_agent(chat(), [count]))
+    assert await result_of(ask, "count") == await ask("count")
+
+
+async def test_a_cancellation_that_becomes_text_still_stops_the_graph(server: ModelServer) -> None:
+    async with started(output(graph_with(tool(confirm, needs_approval=True))), "confirm") as run:
+        await events_of(run, count=1)
+        await run.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result(timeout=30)
+    assert len(server.requests) == 1
+
+
+async def test_what_a_replay_would_repeat_is_refused(server: ModelServer) -> None:
+    async def block(script: str) -> None:
+        wrapped.invoke(script)
+
+    wrapped = chat()
+    assert "await ainvoke" in await refusal_of(block)
+    assert "flotilla.langgraph.model" in await refusal_of(output(create_agent(ChatOpenAI(model="mock"))))
+    assert "checkpointer()" in await refusal_of(output(create_agent(chat(), checkpointer=InMemorySaver())))
+    assert "this store" in await refusal_of(lambda key: InMemoryStore().aget(("notes",), key))
+    assert server.requests == []
+    assert "flotilla.langgraph.tool" in await refusal_of(output(graph_with(confirm)), "confirm")
+    with pytest.raises(flotilla.RunFailed, match="inline=True"):
+        await result_of(output(create_agent(chat(), [tool(confirm)])), "confirm")
+    with pytest.raises(flotilla.WrongState, match="needs approval"):
+        await tool(confirm, needs_approval=True).ainvoke({})

@@ -1,0 +1,163 @@
+"""The features of the OpenAI Agents SDK in a workflow."""
+
+import sys
+from pathlib import Path
+from typing import Any
+
+import agents
+import openai
+import pytest
+from agents.mcp import MCPServerStdio
+from agents.tracing.processors import BatchTraceProcessor
+from pydantic import BaseModel
+
+import flotilla
+import mcp_shop
+from flotilla.agents import ApprovalRequest, answer
+from flotilla.openai_agents import mcp_server, model, run, session, tool
+from model_server import ModelServer
+from shops import events_of, refusal_of, result_of, started
+
+pytestmark = pytest.mark.flotilla
+agents.set_default_openai_api("chat_completions")
+agents.set_trace_processors([])
+
+
+class Ticket(BaseModel):
+    order: str
+
+
+async def refund() -> str:
+    return "refunded"
+
+
+def shop(name: str = "shop", **options: Any) -> agents.Agent[Any]:
+    return agents.Agent(name=name, model=model("mock", stream=name == "shop"), **options)
+
+
+def output(agent: agents.Agent[Any], **options: Any) -> Any:
+    async def ask(script: str) -> Any:
+        return (await run(agent, script, **options)).final_output
+
+    return ask
+
+
+async def test_a_handoff_a_guardrail_and_structured_output_replay(server: ModelServer) -> None:
+    @agents.input_guardrail
+    async def check(ctx: Any, agent: Any, input: Any) -> agents.GuardrailFunctionOutput:
+        return agents.GuardrailFunctionOutput((await run(judge, "hello")).final_output, input == "rude")
+
+    judge, agent = shop("judge"), shop(handoffs=[shop("billing", output_type=Ticket)], input_guardrails=[check])
+    assert await result_of(output(agent), "transfer_to_billing") == {"order": "A1"}
+    assert len(server.requests) == 3
+    with pytest.raises(flotilla.RunFailed, match="InputGuardrailTripwireTriggered"):
+        await result_of(output(agent), "rude")
+
+
+async def test_the_responses_api_gets_the_same_items_in_a_workflow_as_outside(server: ModelServer) -> None:
+    async with openai.AsyncOpenAI(base_url=server.url) as client:
+        ask = output(shop(tools=[tool(refund)]).clone(model=model(agents.OpenAIResponsesModel("mock", client))))
+        assert await result_of(ask, "hello") == await ask("hello") == "refunded"
+    assert server.requests[1]["input"] == server.requests[3]["input"]
+
+
+async def test_a_delegate_asks_for_approval() -> None:
+    # The mock's argument is the delegate's script.
+    expert = shop(tools=[tool(agents.function_tool(refund, name_override="A1", needs_approval=True))])
+    async with started(output(shop(tools=[expert.as_tool("expert", "Asks.")])), "expert") as handle:
+        (request,) = await events_of(handle, ApprovalRequest, 1)
+        await answer(handle, request.id, True)
+        assert await handle.result(timeout=30) == "Done: Done: refunded"
+
+
+async def test_a_tool_keeps_its_changes_and_the_type_of_its_result_after_an_approval() -> None:
+    @tool
+    @agents.function_tool(needs_approval=True)
+    def pick(ctx: agents.RunContextWrapper[Ticket], order: str) -> Ticket:
+        ctx.context.order = order
+        ctx.usage.add(agents.Usage(requests=5))
+        return Ticket(order="B2")
+
+    agent = shop(tools=[pick], tool_use_behavior="stop_on_first_tool", output_type=Ticket)
+
+    async def ask(script: str) -> Any:
+        result = await run(agent, script, context=(ticket := Ticket(order="")))
+        return [ticket.order, result.final_output.order, result.context_wrapper.usage.requests, result.to_input_list()]
+
+    async with started(ask, "pick") as handle:
+        await answer(handle, (await events_of(handle, ApprovalRequest, 1))[0].id, True)
+        assert (await handle.result(timeout=30))[:3] == ["A1", "B2", 6]
+
+
+async def test_the_error_function_gets_a_tools_own_error() -> None:
+    @tool
+    @agents.function_tool(failure_error_function=lambda ctx, error: repr(error))
+    def lookup(order: str) -> None:
+        raise KeyError(order)
+
+    assert await result_of(output(shop(tools=[lookup])), "lookup") == "Done: KeyError('A1')"
+
+
+async def test_a_cancellation_that_becomes_text_still_stops_the_agent(server: ModelServer) -> None:
+    @flotilla.step(retry=flotilla.Retry(1, cancel_with_run=True))
+    async def wait() -> None:
+        await flotilla.checkpoint("waiting", True)
+        await flotilla.sleep(600)
+
+    agent = shop(tools=[agents.function_tool(wait)])
+    async with started(lambda script: agents.Runner.run(agent, script), "wait") as handle:
+        await handle.checkpoint("waiting")
+        await handle.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await handle.result(timeout=30)
+    assert len(server.requests) == 1
+
+
+async def test_a_session_gets_each_item_once(tmp_path: Path, server: ModelServer) -> None:
+    agent, opened = shop(), []
+
+    async def ask(script: str) -> None:
+        memory = session(lambda: opened.append(agents.SQLiteSession("ann", tmp_path / "db")) or opened[-1])
+        await run(agent, script, session=memory)
+        await run(agent, script, session=memory)
+
+    await result_of(ask, "hello")
+    assert (len(await opened[0].get_items()), len(server.requests[1]["messages"])) == (4, 3)
+    for each in opened:
+        each.close()
+
+
+async def test_an_mcp_server_runs_in_steps() -> None:
+    async with MCPServerStdio({"command": sys.executable, "args": [mcp_shop.__file__]}) as mcp:
+        assert "mcp_server" in await refusal_of(output(shop(mcp_servers=[mcp])))
+        assert "plenty" in await result_of(output(shop(mcp_servers=[mcp_server(mcp)])), "stock")
+
+
+async def test_a_trace_is_exported_once() -> None:
+    class Exporter(list[Any]):
+        export = list.extend
+
+    agents.set_trace_processors([processor := BatchTraceProcessor(exported := Exporter())])
+    agents.set_tracing_disabled(False)
+    try:
+        await result_of(output(shop()), "hello")
+    finally:
+        agents.set_tracing_disabled(True)
+        agents.set_trace_processors([])
+        processor.shutdown()
+    assert sum(isinstance(each, agents.Trace) for each in exported) == 1
+
+
+async def test_what_a_replay_would_repeat_is_refused(server: ModelServer) -> None:
+    async def stream(script: str) -> None:
+        async for _ in agents.Runner.run_streamed(shop(), script).stream_events():
+            pass
+
+    assert "tool 'refund'" in await refusal_of(output(shop(tools=[agents.function_tool(refund)])))
+    bare = agents.Agent(name="bare")
+    assert "agent 'bare'" in await refusal_of(output(shop(handoffs=[agents.handoff(bare)])))
+    memory = agents.SQLiteSession("ann")
+    assert "session" in await refusal_of(output(shop(), session=memory))
+    memory.close()
+    assert "run_streamed" in await refusal_of(stream)
+    assert server.requests == []

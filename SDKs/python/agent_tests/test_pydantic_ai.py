@@ -1,0 +1,137 @@
+"""The features of pydantic-ai in a workflow."""
+
+import sys
+from typing import Any
+
+import pytest
+from fastmcp.client.transports import StdioTransport
+from pydantic import BaseModel
+from pydantic_ai import Agent, DeferredToolRequests, ModelMessagesTypeAdapter, RunContext, Tool
+from pydantic_ai.capabilities import HandleDeferredToolCalls, ModelFallback
+from pydantic_ai.mcp import MCPToolset
+from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolset
+
+import flotilla
+import mcp_shop
+from flotilla.pydantic_ai import Durability, ToolOptions
+from model_server import ModelServer
+from shops import echo, refusal_of, result_of, started
+
+pytestmark = pytest.mark.flotilla
+MODEL = "openai-chat:mock"
+
+
+class Ticket(BaseModel):
+    order: str
+
+
+def refund() -> str:
+    return "refunded"
+
+
+def shop(*capabilities: Any, **options: Any) -> Agent[Any, Any]:
+    return Agent(MODEL, name="shop", capabilities=capabilities or [Durability()], **options)
+
+
+def output(agent: Agent[Any, Any], **options: Any) -> Any:
+    async def ask(script: str) -> Any:
+        return (await agent.run(script, **options)).output
+
+    return ask
+
+
+async def test_structured_output_and_messages_with_their_times_and_ids_replay(server: ModelServer) -> None:
+    agent = shop(output_type=Ticket, tools=[refund], instructions=lambda: "Be brief.")
+
+    async def ask(script: str) -> Any:
+        saved = await echo(ModelMessagesTypeAdapter.dump_python((await agent.run(script)).new_messages(), mode="json"))
+        result = await agent.run(script, message_history=ModelMessagesTypeAdapter.validate_python(saved))
+        return [result.output.order, result.all_messages_json().decode()]
+
+    assert (await result_of(ask, "refund;final_result"))[0] == "A1"
+    assert len(server.requests) == 4
+    # A real clock moves between a run and its replays.
+    workflow = flotilla.workflow(ask, strict=True)
+    async with flotilla.Node([workflow], memory=True, replay_always=True) as node:
+        assert (await (await node.start(workflow, "refund;final_result")).result(timeout=30))[0] == "A1"
+    assert len(server.requests) == 8
+
+
+@pytest.mark.parametrize("inline", [False, True])
+async def test_parallel_delegates_keep_their_usage_and_their_changes(inline: bool) -> None:
+    expert = shop()
+
+    async def consult(ctx: RunContext[dict[str, int]]) -> str:
+        ctx.deps["consulted"] += 1
+        return (await expert.run("hello", usage=ctx.usage)).output
+
+    agent = shop(Durability(tools={"consult": ToolOptions(inline=inline)}), tools=[consult])
+
+    async def ask(script: str) -> Any:
+        result = await agent.run(script, deps=(deps := {"consulted": 0}))
+        return [result.usage.requests, deps["consulted"]]
+
+    assert await result_of(ask, "consult consult") == [4, 2]
+
+
+async def test_a_fallback_sees_the_models_own_error(server: ModelServer) -> None:
+    server.failures = [(503, {})]
+    agent = shop(ModelFallback("openai-chat:spare"), Durability(retry=flotilla.Retry(1)))
+    assert await result_of(output(agent), "hello") == "Done: "
+    assert [each["model"] for each in server.requests] == ["mock", "spare"]
+
+
+@pytest.mark.parametrize("is_dynamic", [False, True])
+async def test_an_mcp_toolset_runs_in_steps(is_dynamic: bool) -> None:
+    mcp = MCPToolset(StdioTransport(sys.executable, [mcp_shop.__file__], keep_alive=False), id="mcp")
+    toolset = DynamicToolset(lambda _: mcp, id="dynamic", per_run_step=False) if is_dynamic else mcp
+    assert await result_of(output(shop(toolsets=[toolset])), "stock") == "Done: plenty"
+
+
+async def test_run_stream_and_an_event_handler_work() -> None:
+    kinds = []
+
+    async def handle(ctx: Any, events: Any) -> None:
+        kinds.extend([event.event_kind async for event in events])
+
+    agent = shop(Durability(event_stream_handler=handle), tools=[refund])
+
+    async def ask(script: str) -> str:
+        async with agent.run_stream(script) as result:
+            return await result.get_output()
+
+    assert await result_of(ask, "refund") == "Done: refunded"
+    assert (kinds.count("function_tool_call"), kinds.count("part_start")) == (1, 2)
+
+
+async def test_deferred_requests_as_output_are_left_to_the_application() -> None:
+    agent = shop(tools=[Tool(refund, requires_approval=True)], output_type=[str, DeferredToolRequests])
+
+    async def ask(script: str) -> int:
+        return len((await agent.run(script)).output.approvals)
+
+    assert await result_of(ask, "refund") == 1
+
+
+async def test_a_resume_token_is_that_of_an_awakeable() -> None:
+    async def hand_out(ctx: Any, requests: DeferredToolRequests, token: str) -> None:
+        await flotilla.checkpoint("asked", [token, requests.approvals[0].tool_call_id])
+
+    agent = shop(HandleDeferredToolCalls(hand_out), Durability(), tools=[Tool(refund, requires_approval=True)])
+    async with started(output(agent), "refund") as run:
+        token, call = await run.checkpoint("asked")
+        await run._session.resolve(token, {"approvals": {call: True}})
+        assert await run.result(timeout=30) == "Done: refunded"
+
+
+async def test_what_a_replay_would_repeat_is_refused(server: ModelServer) -> None:
+    class Own(AbstractToolset[None]):
+        id = "own"
+        get_tools = call_tool = None
+
+    assert "DynamicToolset" in await refusal_of(output(shop(toolsets=[Own()])))
+    assert "no such tool" in await refusal_of(output(shop(Durability(tools={"typo": ToolOptions()}), tools=[refund])))
+    assert "Durability" in await refusal_of(output(Agent(MODEL)), "hello")
+    with pytest.raises(flotilla.RunFailed, match="cannot be added at runtime"):
+        await result_of(output(shop(), toolsets=[FunctionToolset([refund])]))
+    assert server.requests == []

@@ -1,0 +1,60 @@
+"""Approvals of tool calls. Each is an awakeable, whose token a checkpoint keeps under a plain ID."""
+
+from collections.abc import Coroutine
+from typing import Any, overload
+
+from .._blocking import BlockingRun
+from .._encoding import Duration
+from .._execution import required
+from .._messages import awakeable
+from .._records import checkpoint, uuid
+from .._runs import Run
+from .._session import path
+from ..errors import NotFound, Rejected, TimedOut
+from ._events import ApprovalAnswer, ApprovalRequest, events
+
+_DENIED = "The tool call was denied."
+
+
+async def approval(
+    name: str, arguments: object = None, *, call_id: str = "", timeout: Duration | None = None
+) -> ApprovalAnswer:
+    """In a workflow: emits an `ApprovalRequest`, and waits for its answer. A timeout denies it."""
+    required(f"the approval of '{name}'")
+    # Some providers reuse the IDs of calls, and a late answer must not approve another call.
+    id = (await uuid(f"approval:{name}")).hex
+    decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
+    await checkpoint(f"approval:{id}", decision.token)
+    await events.emit(ApprovalRequest(id, call_id, name, arguments, decision.token))
+    try:
+        approved = await decision.result()
+        outcome = ApprovalAnswer(id, approved, "" if approved else _DENIED)
+    except Rejected as error:
+        outcome = ApprovalAnswer(id, False, error.failure.message if error.failure else _DENIED)
+    except TimedOut:
+        outcome = ApprovalAnswer(id, False, "The tool call was not approved in time.")
+    await events.emit(outcome)
+    return outcome
+
+
+@overload
+def answer(run: Run[Any], id: str, approved: bool, reason: str = "") -> Coroutine[Any, Any, None]: ...
+@overload
+def answer(run: BlockingRun[Any], id: str, approved: bool, reason: str = "") -> None: ...
+def answer(run: Run[Any] | BlockingRun[Any], id: str, approved: bool, reason: str = "") -> object:
+    """Answers an `ApprovalRequest`. The model gets the `reason` of a denial. Await it unless the run is blocking.
+
+    Raises `NotFound` for an unknown ID, and `AlreadyCompleted` after another answer or the timeout.
+    """
+    if not isinstance(approved, bool):
+        raise TypeError(f"approved must be True or False, not {approved!r}")
+    body = {"reject": reason} if reason and not approved else {"value": approved}
+    if isinstance(run, BlockingRun):
+        return run._thread.run(_complete, run.aio, id, body)
+    return _complete(run, id, body)
+
+
+async def _complete(run: Run[Any], id: str, body: object) -> None:
+    if not (tokens := await run.checkpoints(f"approval:{id}", str)):
+        raise NotFound(f"workflow '{run.id}' has not asked for approval '{id}'")
+    await run._session.request("POST", path("awakeables", tokens[-1]), body)

@@ -1,0 +1,138 @@
+"""Runs a model request or a tool call as a step."""
+
+import dataclasses
+from collections.abc import Awaitable, Callable
+from typing import Any, NoReturn
+
+from pydantic_core import to_json
+
+from .. import _error_classes, _failures
+from .._execution import required
+from .._steps import Retry, Step, step
+from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, Unencodable, WrongState
+from ._context import Changes
+from ._errors import CallFailed, original, restore
+from ._events import ToolCall, ToolResult, events
+from ._retries import retry_after
+
+Body = Callable[[], Awaitable[Any]]
+#: Returns what readers see of a tool's result and whether it is an error, or None if the call has not ended.
+Show = Callable[[Any], tuple[object, bool] | None]
+
+_SHOWN_MAX = 2_000
+
+
+@dataclasses.dataclass(frozen=True)
+class Options:
+    """How a call runs."""
+
+    retry: Retry | None = None
+    at_most_once: bool = False
+    inline: bool = False
+
+    def __post_init__(self) -> None:
+        if self.retry is not None and not isinstance(self.retry, Retry):
+            raise TypeError(f"retry must be a flotilla.Retry, not {self.retry!r}")
+        if self.inline and (self.retry or self.at_most_once):
+            raise InvalidInput("an inline tool is not a step; give retry and at_most_once to the steps that it calls")
+
+    def around(self, function: object) -> "Options":
+        """Adds the options of a tool's function if that is a step, which is a plain call inside another step."""
+        if self.inline or not isinstance(function, Step):
+            return self
+        if function._is_transactional:
+            raise InvalidInput(f"SQL step {function.name} cannot be a tool; call it from an inline tool")
+        return Options(self.retry or function._retry, self.at_most_once or function._at_most_once)
+
+
+def refuse(message: str) -> NoReturn:
+    """Pauses the run until its code is fixed, even if a framework catches the error."""
+    execution = required("an agent")
+    execution.pause_if_refused(refusal := execution.refusal(message))
+    raise refusal
+
+
+@step
+async def _call(body: Body, identity: object) -> Any:
+    """Only `identity` enters the fingerprint. Prompts hold times and IDs that differ in a replay."""
+    return await body()
+
+
+def _seeing_originals(retry: Retry) -> Retry:
+    return dataclasses.replace(
+        retry,
+        never=(Unencodable, WrongState),
+        retry_if=lambda problem: retry._allows(original(problem)),
+        retry_after=lambda problem: (retry.retry_after or retry_after)(original(problem)),
+    )
+
+
+async def record(name: str, body: Body, options: Options, identity: object = None, context: object = None) -> Any:
+    """Runs a function that returns JSON as a step. It raises the function's own error, and keeps its `context`."""
+    changes = Changes(context)
+
+    async def attempt() -> dict[str, Any]:
+        changes.begin()
+        try:
+            result = await body()
+        except Exception as problem:
+            if isinstance(problem, FlotillaError):
+                raise
+            if not (changed := changes.recorded()) and _error_classes.is_registered(problem):
+                raise
+            raise CallFailed(problem, changed) from problem
+        return {"result": result} | ({"changes": changed} if (changed := changes.recorded()) else {})
+
+    retry = _seeing_originals(options.retry) if options.retry else None
+    try:
+        outcome = await _call.options(name=name, retry=retry, at_most_once=options.at_most_once)(attempt, identity)
+    except (StepFailed, CallFailed) as failure:
+        cause = failure.cause if isinstance(failure, StepFailed) else failure
+        if isinstance(cause, CallFailed) and cause.raised is not None and cause.changes is not None:
+            changes.apply(cause.changes)
+            cause = restore(cause.raised)
+            # A step's `TypeError` is no bug of workflow code.
+            _failures.mark_reported(cause)
+        elif cause is None or isinstance(cause, FlotillaError | CallFailed):
+            raise
+        raise cause from failure
+    changes.apply(outcome.get("changes", {}))
+    return outcome["result"]
+
+
+def _text(value: object) -> str:
+    if isinstance(value, str):
+        return value
+    return to_json(value, bytes_mode="base64", fallback=lambda each: type(each).__name__).decode()
+
+
+async def call_tool(
+    call: ToolCall,
+    body: Body,
+    options: Options,
+    show: Show,
+    context: object = None,
+    waits: tuple[type[Exception], ...] = (),
+) -> Any:
+    """Runs a tool between its two events. The exceptions in `waits` suspend it, and are no result."""
+    if len(arguments := _text(call.arguments)) > _SHOWN_MAX:
+        call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
+
+    async def announced() -> Any:
+        await events.emit(call)
+        result = await body()
+        if shown := show(result):
+            await events.emit(ToolResult(call.call_id, call.name, _text(shown[0])[:_SHOWN_MAX], shown[1]))
+        return result
+
+    try:
+        if options.inline:
+            return await announced()
+        return await record(f"tool:{call.name}", announced, options, call.call_id, context)
+    except Exception as problem:
+        if not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
+            if not options.inline:
+                # The engine has retracted the events of the failed attempts.
+                await events.emit(call)
+            await events.emit(ToolResult(call.call_id, call.name, type(problem).__name__, True))
+        raise

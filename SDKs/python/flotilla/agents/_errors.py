@@ -1,0 +1,83 @@
+"""Carries any exception out of a step, because fallbacks and error handlers of frameworks match on its class.
+
+Registering those classes instead would change what the application's own steps raise.
+"""
+
+import contextlib
+import json
+from typing import Any
+
+from pydantic_core import PydanticCustomError, ValidationError
+
+from .._error_classes import error
+
+_MEMBER_MAX = 4_000
+_PROBLEMS_MAX = 10
+
+
+@error(name="AgentCallFailed")
+class CallFailed(Exception):
+    """The recorded form of the exception that it is raised from."""
+
+    def __init__(self, problem: Exception, changes: dict[str, Any]) -> None:
+        super().__init__(f"{type(problem).__name__}: {problem}"[:_MEMBER_MAX])
+        self.raised = _describe(problem)
+        self.changes = changes
+
+
+def original(problem: BaseException) -> BaseException:
+    """In the step's process: returns the exception behind a `CallFailed`."""
+    return (problem.__cause__ or problem) if isinstance(problem, CallFailed) else problem
+
+
+def _name(kind: type) -> str:
+    # pydantic-ai has classes that differ only in their bases.
+    return f"{kind.__module__}.{kind.__qualname__}({','.join(base.__name__ for base in kind.__bases__)})"
+
+
+def _small(value: object, default: object = None) -> Any:
+    with contextlib.suppress(TypeError, ValueError):
+        if len(text := json.dumps(value, allow_nan=False)) <= _MEMBER_MAX:
+            return json.loads(text)
+    return value[:_MEMBER_MAX] if isinstance(value, str) else default
+
+
+def _describe(problem: Exception) -> dict[str, Any]:
+    if isinstance(problem, ValidationError):
+        found = problem.errors()[:_PROBLEMS_MAX]
+        return {"title": problem.title, "invalid": [[each["type"], list(each["loc"]), each["msg"]] for each in found]}
+    described = {
+        "classes": [_name(kind) for kind in type(problem).__mro__ if issubclass(kind, Exception)],
+        "args": _small(problem.args, [str(problem)[:_MEMBER_MAX]]),
+        "attributes": {name: _small(item) for name, item in vars(problem).items() if not name.startswith("__")},
+    }
+    if isinstance(problem, ExceptionGroup):
+        described |= {"args": [problem.message], "members": [*map(_describe, problem.exceptions[:_PROBLEMS_MAX])]}
+    return described
+
+
+def restore(described: dict[str, Any]) -> Exception:
+    """Returns an exception of the nearest loaded class. Attributes that are not small JSON come back as None."""
+    if "invalid" in described:
+        return ValidationError.from_exception_data(
+            described["title"],
+            [
+                {"type": PydanticCustomError(kind, "{text}", {"text": text}), "loc": tuple(place), "input": None}
+                for kind, place, text in described["invalid"]
+            ],
+        )
+    classes = [Exception]
+    for kind in classes:
+        classes += kind.__subclasses__()
+    loaded, args = {_name(kind): kind for kind in classes}, described["args"]
+    if "members" in described:
+        args = [*args, [*map(restore, described["members"])]]
+    for name in described["classes"]:
+        with contextlib.suppress(Exception):
+            problem = loaded[name].__new__(loaded[name], *args)
+            problem.args = tuple(args)
+            vars(problem).update(described["attributes"])
+            # Its text may need an attribute that has not come back.
+            str(problem)
+            return problem
+    return Exception(*args)

@@ -1,0 +1,110 @@
+"""The events of all adapters, and the batching of tokens."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass, field
+from typing import Any, Literal
+
+from .._records import Stream
+
+_BATCH_SECONDS = 0.1
+_BATCH_MAX = 8_000
+
+
+@dataclass(frozen=True)
+class Text:
+    """A piece of a model's answer."""
+
+    text: str
+    type: Literal["text"] = "text"
+
+
+@dataclass(frozen=True)
+class ToolCall:
+    """A tool has started."""
+
+    call_id: str
+    name: str
+    arguments: Any
+    type: Literal["tool_call"] = "tool_call"
+
+
+@dataclass(frozen=True)
+class ToolResult:
+    """A tool has ended."""
+
+    call_id: str
+    name: str
+    #: The start of the result as text, or the class of the exception.
+    result: str
+    is_error: bool = False
+    type: Literal["tool_result"] = "tool_result"
+
+
+@dataclass(frozen=True)
+class ApprovalRequest:
+    """A tool call waits for `answer`."""
+
+    #: The ID for `answer`. It is no secret.
+    id: str
+    call_id: str
+    name: str
+    arguments: Any
+    #: The awakeable's token, which is masked for readers.
+    token: str = field(repr=False)
+    type: Literal["approval_request"] = "approval_request"
+
+
+@dataclass(frozen=True)
+class ApprovalAnswer:
+    """A request was answered, or has expired. It is true if the call was approved."""
+
+    id: str
+    approved: bool
+    #: What the model is told about a denial.
+    reason: str
+    type: Literal["approval_answer"] = "approval_answer"
+
+    def __bool__(self) -> bool:
+        return self.approved
+
+
+Event = Text | ToolCall | ToolResult | ApprovalRequest | ApprovalAnswer
+
+#: The stream of a run's agents.
+events: Stream[Event] = Stream("agent", Event)
+
+
+@contextlib.asynccontextmanager
+async def text_writer() -> AsyncIterator[Callable[[str], None]]:
+    """In a step: yields a function that takes tokens. It emits the first at once, and then ten batches a second."""
+    pending: list[str] = []
+    has_news, is_closed = asyncio.Event(), asyncio.Event()
+
+    def write(token: str) -> None:
+        if token:
+            pending.append(token)
+            has_news.set()
+
+    async def send() -> None:
+        while pending or not is_closed.is_set():
+            await has_news.wait()
+            has_news.clear()
+            text = "".join(pending)
+            pending.clear()
+            for start in range(0, len(text), _BATCH_MAX):
+                await events.emit(Text(text[start : start + _BATCH_MAX]))
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_BATCH_SECONDS):
+                    await is_closed.wait()
+
+    sender = asyncio.create_task(send())
+    try:
+        yield write
+        is_closed.set()
+        has_news.set()
+        await sender
+    finally:
+        sender.cancel()
+        await asyncio.gather(sender, return_exceptions=True)

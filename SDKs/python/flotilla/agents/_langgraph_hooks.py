@@ -1,0 +1,140 @@
+"""Makes LangGraph's loop replay. It has no hooks for IDs or jitter, so this replaces names in its modules.
+
+Nothing changes outside a workflow.
+"""
+
+import asyncio
+import functools
+import importlib
+import importlib.util
+import random
+import uuid
+from typing import Any
+
+from langchain_core.callbacks import BaseCallbackHandler
+from langchain_core.tracers.context import register_configure_hook
+from langgraph.checkpoint.base.id import uuid6
+from langgraph.checkpoint.memory import InMemorySaver
+from langgraph.pregel._loop import AsyncPregelLoop
+from langgraph.store.memory import InMemoryStore
+
+from .. import _loop
+from .._execution import in_workflow
+from .._workflows import current_run
+from ._calls import refuse
+from ._replay import count, local, stable_id
+
+#: The key in the metadata of wrapped models and tools.
+DURABLE = "flotilla_durable"
+
+
+class Saver(InMemorySaver):
+    """Keeps the checkpoints of each execution apart, so that a replay starts without any."""
+
+    def __init__(self) -> None:
+        # LangGraph makes shallow copies of a saver, which share this key.
+        self._key = object()
+        super().__init__()
+
+    def __getattribute__(self, name: str) -> Any:
+        if name in _SAVED and in_workflow():
+            return getattr(local(self._key, InMemorySaver), name)
+        return super().__getattribute__(name)
+
+
+_SAVED = frozenset(vars(InMemorySaver())) - {"serde", "stack"}
+
+
+class _Guard(BaseCallbackHandler):
+    """Refuses the models and tools that workflow code calls without a wrapper."""
+
+    raise_error = run_inline = True
+    ignore_chain = True
+
+    def get(self) -> "_Guard | None":
+        """LangChain takes this object for a context variable."""
+        return self if in_workflow() else None
+
+    def _check(self, kind: str, serialized: dict[str, Any], details: dict[str, Any]) -> None:
+        if in_workflow() and (details.get("metadata") or {}).get(DURABLE) != kind:
+            refuse(f"every replay would repeat {kind} '{serialized.get('name')}'; wrap it in flotilla.langgraph.{kind}")
+
+    def on_chat_model_start(self, serialized: dict[str, Any], *args: Any, **details: Any) -> None:
+        self._check("model", serialized, details)
+
+    def on_tool_start(self, serialized: dict[str, Any], *args: Any, **details: Any) -> None:
+        self._check("tool", serialized, details)
+
+
+class _Overlay:
+    """A module with some other members."""
+
+    def __init__(self, module: object, **members: object) -> None:
+        vars(self).update(members, _module=module)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._module, name)
+
+
+def _is_replayed() -> bool:
+    # A query handler has no task.
+    return in_workflow() and asyncio.current_task() is not None
+
+
+def _message_id() -> uuid.UUID:
+    return stable_id("message") if _is_replayed() else uuid.uuid4()
+
+
+def _checkpoint_id(*args: Any, **kwargs: Any) -> uuid.UUID:
+    """These IDs must increase. Those of interrupts derive from them, and must hold in a fork too."""
+    if not _is_replayed():
+        return uuid6(*args, **kwargs)
+    return uuid.UUID(int=(current_run().execution + 1) << 64 | count("checkpoint"))
+
+
+def _jitter(low: float, high: float) -> float:
+    return (random.Random(stable_id("jitter").int).uniform if _is_replayed() else random.uniform)(low, high)
+
+
+_enter = AsyncPregelLoop.__aenter__
+
+
+async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
+    if in_workflow() and not isinstance(self.checkpointer, Saver | None):
+        refuse("a replay would find the state of this graph's checkpointer; use flotilla.langgraph.checkpointer()")
+    if in_workflow() and self.cache is not None:
+        refuse("a replay would skip the nodes that this graph has cached; compile it without a cache")
+    return await _enter(self)
+
+
+def _outside_workflows(method: Any) -> Any:
+    @functools.wraps(method)
+    def checked(*args: Any, **kwargs: Any) -> Any:
+        if in_workflow():
+            refuse("a replay would find other values in this store; use it in a tool or a step")
+        return method(*args, **kwargs)
+
+    return checked
+
+
+def install() -> None:
+    """Sets the hooks."""
+    ids, jitter = _Overlay(uuid, uuid4=_message_id), _Overlay(random, uniform=_jitter)
+    replacements = {"uuid": ids, "uuid4": _message_id, "uuid6": _checkpoint_id, "random": jitter}
+    modules = [f"langgraph.{name}" for name in ("graph.message", "graph.ui", "checkpoint.base", "channels.transcript")]
+    modules += [f"langgraph.pregel.{name}" for name in ("_checkpoint", "_messages", "_retry")]
+    modules += ["langchain.agents.middleware._retry", "langchain.agents.middleware.summarization"]
+    modules += ["langchain_core.utils.utils"]
+    for module in modules:
+        if importlib.util.find_spec(module.partition(".")[0]):
+            names = vars(importlib.import_module(module))
+            names.update({name: item for name, item in replacements.items() if name in names})
+    AsyncPregelLoop.__aenter__ = _enter_checked  # type: ignore[method-assign, assignment]
+    # Other stores do I/O, which is refused anyway.
+    for name in "batch", "abatch":
+        setattr(InMemoryStore, name, _outside_workflows(getattr(InMemoryStore, name)))
+    register_configure_hook(_Guard(), inheritable=False)  # type: ignore[arg-type]
+    # LangChain hands each plain function to a thread, even a router or a parser.
+    _loop.inline_executor_callers.update(
+        ["langchain_core.runnables.config", "langchain_core.callbacks.manager", "langsmith._internal._aiter"]
+    )

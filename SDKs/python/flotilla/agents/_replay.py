@@ -1,0 +1,31 @@
+"""State and IDs that each execution of a workflow builds anew, in the same order."""
+
+import itertools
+import uuid
+from collections.abc import Callable
+from typing import TypeVar
+
+from .._execution import required
+
+T = TypeVar("T")
+
+
+def local(key: object, create: Callable[[], T]) -> T:
+    """Returns the running execution's value for a key."""
+    execution = required("an agent's state")
+    values = execution.agent_state = execution.agent_state or {}
+    if key not in values:
+        values[key] = create()
+    value: T = values[key]
+    return value
+
+
+def count(kind: str) -> int:
+    """Returns how many IDs of a kind the execution has drawn before."""
+    return next(local(kind, itertools.count))
+
+
+def stable_id(kind: str) -> uuid.UUID:
+    """Returns a unique ID without a record, for frameworks that cannot await one."""
+    info = required("an agent's ID").info
+    return uuid.uuid5(uuid.NAMESPACE_OID, f"{info.id}/{info.run_id}/{info.execution}/{kind}/{count(kind)}")

@@ -1,0 +1,64 @@
+"""Classifies the errors of model providers by their attributes, so that no client library is needed."""
+
+import contextlib
+import dataclasses
+import email.utils
+import time
+
+from .._error_classes import causes
+from .._steps import Retry
+
+_TRANSIENT_STATUSES = (408, 409, 425, 429)
+_MISTAKES = (TypeError, ValueError, LookupError, AttributeError, NameError, ImportError, AssertionError)
+_DELAY_SECONDS_MAX = 3_600.0
+
+
+def is_transient(error: BaseException) -> bool:
+    """Whether another request may succeed. That excludes most 4xx statuses, a spent quota and mistakes in code."""
+    if isinstance(error, BaseExceptionGroup):
+        return any(map(is_transient, error.exceptions))
+    if any(getattr(link, "code", None) == "insufficient_quota" for link in causes(error)):
+        return False
+    for link in causes(error):
+        for holder, name in (link, "status_code"), (getattr(link, "response", None), "status_code"), (link, "code"):
+            if isinstance(status := getattr(holder, name, None), int) and 400 <= status < 600:
+                return status >= 500 or status in _TRANSIENT_STATUSES
+    return not isinstance(error, (*_MISTAKES, NotImplementedError, Warning))
+
+
+def retry_after(error: BaseException) -> float | None:
+    """Returns the seconds that a `Retry-After` or `retry-after-ms` header asks for, at most an hour."""
+    if isinstance(error, BaseExceptionGroup):
+        return min((delay for each in error.exceptions if (delay := retry_after(each)) is not None), default=None)
+    for link in causes(error):
+        for holder in link, getattr(link, "response", None):
+            if hasattr(headers := getattr(holder, "headers", {}), "items"):
+                delay = _delay({str(name).lower(): str(value) for name, value in headers.items()})
+                if delay is not None and delay >= 0:
+                    return min(delay, _DELAY_SECONDS_MAX)
+    return None
+
+
+def _delay(headers: dict[str, str]) -> float | None:
+    with contextlib.suppress(KeyError, ValueError):
+        return float(headers["retry-after-ms"]) / 1000
+    with contextlib.suppress(KeyError, ValueError):
+        return float(headers["retry-after"])
+    with contextlib.suppress(KeyError, ValueError):
+        return email.utils.parsedate_to_datetime(headers["retry-after"]).timestamp() - time.time()
+    return None
+
+
+def for_model(retry: Retry, *never: type[BaseException]) -> Retry:
+    """Completes a policy for model requests."""
+    return dataclasses.replace(
+        retry,
+        cancel_with_run=True,
+        never=retry.never if retry.retry_if else (*retry.never, *never),
+        retry_if=retry.retry_if or is_transient,
+        retry_after=retry.retry_after or retry_after,
+    )
+
+
+#: The default policy of model requests.
+MODEL_RETRY = Retry(attempts=6, delay=1)

@@ -1,0 +1,268 @@
+"""Durable graphs of LangGraph. The graph is workflow code, and model requests and tool calls are steps."""
+
+import asyncio
+import base64
+import dataclasses
+import functools
+import uuid
+from collections.abc import Callable
+from typing import Any, TypeVar, overload
+
+from langchain_core import tools
+from langchain_core.callbacks import AsyncCallbackHandler, AsyncCallbackManagerForLLMRun
+from langchain_core.language_models import BaseChatModel
+from langchain_core.messages import ToolMessage, message_to_dict, messages_from_dict
+from langchain_core.outputs import ChatGeneration, ChatResult
+from langchain_core.runnables.config import ensure_config, var_child_runnable_config
+from langchain_core.tools import BaseTool
+from langgraph.checkpoint.memory import InMemorySaver
+from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
+from langgraph.errors import GraphBubbleUp
+from langgraph.prebuilt import ToolRuntime
+from pydantic_core import to_jsonable_python
+
+from ._encoding import Duration
+from ._execution import in_workflow, required
+from ._steps import Retry
+from .agents import MODEL_RETRY, ToolCall, _langgraph_hooks, approval, text_writer
+from .agents._calls import Options, call_tool, record, refuse
+from .agents._replay import local
+from .agents._retries import for_model
+from .errors import Rejected, Unencodable, WrongState
+
+__all__ = ["checkpointer", "model", "tool"]
+
+M = TypeVar("M", bound=BaseChatModel)
+
+_RUNTIME = "__pregel_runtime"
+_SERIALIZER = JsonPlusSerializer()
+
+_langgraph_hooks.install()
+
+
+def checkpointer() -> InMemorySaver:
+    """Returns the checkpointer for `interrupt` and threads. Each run has its own state, which a replay rebuilds."""
+    return _langgraph_hooks.Saver()
+
+
+def _extended(inner: Any, kind: str, *methods: Callable[..., Any]) -> Any:
+    """Copies an object into a subclass, so that it keeps its own methods, such as `with_structured_output`."""
+    base = type(inner)
+    copy = inner.model_copy(update={"metadata": (inner.metadata or {}) | {_langgraph_hooks.DURABLE: kind}})
+    members = {"__module__": base.__module__, "model_config": {"defer_build": True}}
+    subclass = type(base.__name__, (base,), members | {method.__name__: method for method in methods})
+    object.__setattr__(copy, "__class__", subclass)
+    return copy
+
+
+def _detach(config: Any) -> Any:
+    """In a step: drops the callbacks and the channels of the graph, which belong to the workflow's loop."""
+    detached = ensure_config(config)
+    detached["callbacks"] = None
+    detached["configurable"] = {
+        name: item
+        for name, item in detached["configurable"].items()
+        if name == _RUNTIME or not name.startswith(("__pregel", "checkpoint_"))
+    }
+    var_child_runnable_config.set(detached)
+    return detached
+
+
+# Models
+
+
+class _Tokens(AsyncCallbackHandler):
+    """Takes a model's tokens. The two `tap_output` methods make LangChain stream the request."""
+
+    def __init__(self, write: Callable[[str], None]) -> None:
+        self._write = write
+        self.has_streamed = False
+
+    async def on_llm_new_token(self, token: Any, *, chunk: Any = None, **details: Any) -> None:
+        self.has_streamed = True
+        self._write(str(chunk.text if chunk else token))
+
+    def tap_output_iter(self, run_id: uuid.UUID, output: object) -> object:
+        return output
+
+    tap_output_aiter = tap_output_iter
+
+
+def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
+    """Returns a copy of a chat model whose requests are steps. Without `stream`, they emit no text."""
+    if not isinstance(inner, BaseChatModel):
+        raise TypeError(f"expected a chat model, not {type(inner).__name__}; wrap it before bind_tools and the like")
+    base, options = type(inner), Options(for_model(retry))
+
+    async def _agenerate_with_cache(
+        self: M, messages: Any, stop: Any = None, run_manager: Any = None, **kwargs: Any
+    ) -> ChatResult:
+        if not in_workflow():
+            return await base._agenerate_with_cache(self, messages, stop, run_manager, **kwargs)
+
+        async def request() -> Any:
+            _detach(None)
+            async with text_writer() as write:
+                tokens = _Tokens(write)
+                # langchain-openai warns about each structured answer that it streams.
+                handlers: list[Any] = [tokens] if stream and "response_format" not in kwargs else []
+                manager = AsyncCallbackManagerForLLMRun(run_id=uuid.uuid4(), handlers=handlers, inheritable_handlers=[])
+                result = await base._agenerate_with_cache(self, messages, stop, manager, **kwargs)
+                if stream and not tokens.has_streamed:
+                    write(result.generations[0].text)
+            answers = [message_to_dict(each.message) for each in result.generations]
+            return to_jsonable_python({"messages": answers, "details": result.llm_output})
+
+        recorded = await record("model", request, options)
+        generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]
+        return ChatResult(generations=generations, llm_output=recorded["details"])
+
+    def _generate_with_cache(self: M, *args: Any, **kwargs: Any) -> ChatResult:
+        if in_workflow():
+            refuse("a workflow cannot wait in a model's invoke; make the node async, and await ainvoke")
+        return base._generate_with_cache(self, *args, **kwargs)
+
+    def _should_stream(self: M, **kwargs: Any) -> bool:
+        # `astream` then yields the result of `ainvoke`.
+        return not in_workflow() and base._should_stream(self, **kwargs)
+
+    wrapped: M = _extended(inner, "model", _agenerate_with_cache, _generate_with_cache, _should_stream)
+    return wrapped
+
+
+# Tools
+
+
+@overload
+def tool(
+    inner: BaseTool | Callable[..., Any],
+    /,
+    *,
+    retry: Retry | None = None,
+    at_most_once: bool = False,
+    inline: bool = False,
+    needs_approval: bool = False,
+    approval_timeout: Duration | None = None,
+) -> BaseTool: ...
+@overload
+def tool(
+    *,
+    retry: Retry | None = None,
+    at_most_once: bool = False,
+    inline: bool = False,
+    needs_approval: bool = False,
+    approval_timeout: Duration | None = None,
+) -> Callable[[BaseTool | Callable[..., Any]], BaseTool]: ...
+def tool(
+    inner: Any = None,
+    /,
+    *,
+    retry: Retry | None = None,
+    at_most_once: bool = False,
+    inline: bool = False,
+    needs_approval: bool = False,
+    approval_timeout: Duration | None = None,
+) -> Any:
+    """Returns a tool whose calls are steps. An `inline` tool is workflow code, and may wait or call `interrupt`."""
+    wrap = functools.partial(_durable_tool, Options(retry, at_most_once, inline), needs_approval, approval_timeout)
+    return wrap if inner is None else wrap(inner)
+
+
+def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | None, inner: Any) -> Any:
+    inner = inner if isinstance(inner, BaseTool) else tools.tool(inner)
+    options = options.around(getattr(inner, "coroutine", None) or getattr(inner, "func", None))
+    base = type(inner)
+
+    def check_plain_call() -> None:
+        if needs_approval:
+            required(f"tool '{inner.name}', which needs approval,")
+
+    def run(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
+        if in_workflow():
+            refuse(f"a workflow cannot wait in the invoke of tool '{self.name}'; await ainvoke")
+        check_plain_call()
+        return base.run(self, *args, **kwargs)
+
+    async def ainvoke(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
+        # A subclass hands a plain function to `run`.
+        return await (BaseTool if in_workflow() else base).ainvoke(self, *args, **kwargs)
+
+    async def arun(self: BaseTool, tool_input: Any, *args: Any, **kwargs: Any) -> Any:
+        def execute(input: object, **changes: object) -> Any:
+            return base.arun(self, input, *args, **kwargs | changes)
+
+        if not in_workflow():
+            check_plain_call()
+            return await execute(tool_input)
+        config = ensure_config(kwargs.get("config"))
+        shown = self._filter_injected_args(tool_input) if isinstance(tool_input, dict) else tool_input
+        call = ToolCall(kwargs.get("tool_call_id") or "", self.name, to_jsonable_python(shown, fallback=_class_name))
+        # LangGraph runs a whole node again after an interrupt or for a retry, also its running and finished calls.
+        task = config["configurable"].get("checkpoint_ns")
+        tasks: dict[str, Any] = local((task, repr(call)), dict) if task and call.call_id else {}
+
+        def once(key: str, start: Callable[[], Any], repeats_failure: bool = True) -> Any:
+            known = tasks.get(key)
+            if known is None or (repeats_failure and known.done() and (known.cancelled() or known.exception())):
+                tasks[key] = asyncio.create_task(start())
+            return tasks[key]
+
+        ask = functools.partial(approval, call.name, call.arguments, call_id=call.call_id, timeout=timeout)
+        if needs_approval and not (answer := await once("answer", ask)):
+            if not call.call_id:
+                raise Rejected(answer.reason)
+            return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
+        return await once("result", lambda: _call(call, execute, tool_input, config, options), not options.at_most_once)
+
+    return _extended(inner, "tool", run, ainvoke, arun)
+
+
+async def _call(call: ToolCall, execute: Callable[..., Any], input: Any, config: Any, options: Options) -> Any:
+    if options.inline:
+        return await call_tool(call, lambda: execute(input), options, _shown, waits=(GraphBubbleUp,))
+
+    async def invoke() -> Any:
+        detached, given = _detach(config), input
+        if isinstance(input, dict):
+            given = {
+                name: dataclasses.replace(item, config=detached) if isinstance(item, ToolRuntime) else item
+                for name, item in input.items()
+            }
+        try:
+            return _dump(await execute(given, config=detached, callbacks=None))
+        except (KeyError, GraphBubbleUp) as error:
+            if isinstance(error, GraphBubbleUp) or "__pregel" in str(error):
+                raise WrongState(
+                    f"tool '{call.name}' interrupts or steers its graph, so it needs inline=True"
+                ) from None
+            raise
+
+    context = getattr(config["configurable"].get(_RUNTIME), "context", None)
+    return _load(await call_tool(call, invoke, options, lambda recorded: _shown(_load(recorded)), context))
+
+
+def _class_name(value: object) -> str:
+    return type(value).__name__
+
+
+def _shown(result: object) -> tuple[object, bool]:
+    if isinstance(result, ToolMessage):
+        return result.content, result.status == "error"
+    return result if isinstance(result, str) else _class_name(result), False
+
+
+def _dump(result: object) -> Any:
+    """A plain message stays readable. Commands and artifacts need LangGraph's own format to keep their types."""
+    if isinstance(result, ToolMessage) and result.artifact is None:
+        return to_jsonable_python(message_to_dict(result))
+    try:
+        kind, data = _SERIALIZER.dumps_typed(result)
+    except TypeError as error:
+        raise Unencodable(f"the result of a tool cannot be recorded: {error}") from None
+    return {"format": kind, "data": base64.b64encode(data).decode()}
+
+
+def _load(recorded: dict[str, Any]) -> Any:
+    if "format" in recorded:
+        return _SERIALIZER.loads_typed((recorded["format"], base64.b64decode(recorded["data"])))
+    return messages_from_dict([recorded])[0]

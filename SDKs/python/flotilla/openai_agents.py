@@ -1,0 +1,343 @@
+"""Durable agents of the OpenAI Agents SDK. The runner is workflow code, and model requests and tool calls are steps."""
+
+import asyncio
+import contextlib
+import copy
+import dataclasses
+import functools
+import json
+import typing
+from collections.abc import AsyncIterator, Callable
+from typing import Any, TypeVar, overload
+
+import agents
+from agents import Agent, FunctionTool, Model, ModelResponse, RunResult, Usage
+from agents.mcp import MCPServer
+from agents.models.fake_id import FAKE_RESPONSES_ID
+from agents.tool import _FailureHandlingFunctionToolInvoker, maybe_invoke_function_tool_failure_error_function
+from agents.tool_context import ToolContext
+from agents.usage import _response_usage_to_usage, _usage_delta
+from openai.types import responses
+from pydantic import TypeAdapter
+from pydantic_core import to_jsonable_python
+
+from ._encoding import Duration
+from ._error_classes import causes
+from ._execution import in_workflow
+from ._guard import allow_io
+from ._logging import is_replaying
+from ._steps import Retry, Step
+from ._workflows import current_run
+from .agents import MODEL_RETRY, ToolCall, approval, text_writer
+from .agents._calls import Options, call_tool, record, refuse
+from .agents._replay import count
+from .agents._retries import for_model
+from .errors import FlotillaError, WorkflowCodeError
+
+__all__ = ["mcp_server", "model", "run", "session", "tool"]
+
+S = TypeVar("S", bound=MCPServer)
+
+_USAGE = TypeAdapter(Usage)
+_DURABLE = "_flotilla_is_durable"
+_LOCAL_TOOLS = (agents.ComputerTool, agents.CustomTool, agents.ApplyPatchTool, agents.LocalShellTool)
+
+
+async def run(agent: Agent[Any], input: Any, *, approval_timeout: Duration | None = None, **options: Any) -> RunResult:
+    """Like `Runner.run`. In a workflow, it also waits for approvals, and raises Flotilla's errors unwrapped."""
+    if not in_workflow():
+        return await agents.Runner.run(agent, input, **options)
+    config = options.pop("run_config", None) or {}
+    config = agents.RunConfig(**config) if isinstance(config, dict) else config
+    _check_agent(agent, config.model, set())
+    if not isinstance(options.get("session"), _Session | None):
+        refuse("every replay would repeat the writes of this session; wrap it in flotilla.openai_agents.session")
+
+    async def ask(item: agents.ToolApprovalItem) -> None:
+        name, arguments = item.name or "tool", _parsed(item.arguments or "{}")
+        if answer := await approval(name, arguments, call_id=item.call_id or "", timeout=approval_timeout):
+            input.approve(item)
+        else:
+            input.reject(item, rejection_message=answer.reason)
+
+    while True:
+        # A replay would export the trace again.
+        current = dataclasses.replace(config, tracing_disabled=True) if is_replaying() else config
+        try:
+            result = await agents.Runner.run(agent, input, run_config=current, **options)
+        except agents.UserError as error:
+            if own := next((link for link in causes(error) if isinstance(link, FlotillaError)), None):
+                raise own from None
+            raise
+        if not result.interruptions:
+            return result
+        input = result.to_state()
+        # The state has the context, and with it the answers.
+        options.pop("context", None)
+        await asyncio.gather(*map(ask, result.interruptions))
+
+
+def _check_agent(agent: object, override: object, seen: set[int]) -> None:
+    if not isinstance(agent, Agent) or id(agent) in seen:
+        return
+    seen.add(id(agent))
+    if not isinstance(override or agent.model, _Model):
+        refuse(f"the model of agent '{agent.name}' is not durable; wrap it in flotilla.openai_agents.model")
+    for server in agent.mcp_servers:
+        if not hasattr(server, _DURABLE):
+            refuse(
+                f"an MCP server of agent '{agent.name}' is not durable; wrap it in flotilla.openai_agents.mcp_server"
+            )
+    for handoff in agent.handoffs:
+        _check_agent(target() if (target := getattr(handoff, "_agent_ref", None)) else handoff, override, seen)
+    for each in agent.tools:
+        _check_agent(getattr(each, "_agent_instance", None), override, seen)
+
+
+def _check_tool(given: agents.Tool) -> None:
+    if isinstance(given, FunctionTool):
+        if isinstance(given.on_invoke_tool, _Invoker) or isinstance(getattr(given, "__wrapped__", None), Step):
+            return
+        if not given._is_agent_tool and not (given._mcp_server_ref and hasattr(given._mcp_server_ref(), _DURABLE)):
+            refuse(f"every replay would repeat tool '{given.name}'; wrap it in flotilla.openai_agents.tool")
+    elif isinstance(given, _LOCAL_TOOLS) or getattr(given, "executor", None):
+        refuse(f"every replay would repeat the calls of a {type(given).__name__}; use a function tool instead")
+
+
+def _parsed(arguments: str) -> object:
+    try:
+        return json.loads(arguments, parse_constant=str)
+    except ValueError:
+        return arguments
+
+
+# Models
+
+
+def model(inner: Model | str, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> Model:
+    """Returns a model whose requests are steps. Without `stream`, they are not streamed and emit no text."""
+    return _Model(inner, Options(for_model(retry, agents.AgentsException)), stream)
+
+
+class _Model(Model):
+    def __init__(self, inner: Model | str, options: Options, streams: bool) -> None:
+        self._given, self._options, self._streams = inner, options, streams
+        self.model = inner if isinstance(inner, str) else getattr(inner, "model", None)
+
+    @functools.cached_property
+    def _inner(self) -> Model:
+        with allow_io():
+            return agents.MultiProvider().get_model(self._given) if isinstance(self._given, str) else self._given
+
+    def get_default_model_settings(self) -> agents.ModelSettings | None:
+        return self._inner.get_default_model_settings()
+
+    def _get_request_settings(self, *args: Any, **kwargs: Any) -> agents.ModelSettings:
+        return self._inner._get_request_settings(*args, **kwargs)
+
+    def get_retry_advice(self, request: Any) -> Any:
+        return None if in_workflow() else self._inner.get_retry_advice(request)
+
+    async def _cleanup_on_run_end(self, owner: object) -> None:
+        if not in_workflow():
+            await self._inner._cleanup_on_run_end(owner)
+
+    async def close(self) -> None:
+        await self._inner.close()
+
+    async def get_response(self, *args: Any, **kwargs: Any) -> ModelResponse:
+        if not in_workflow():
+            return await self._inner.get_response(*args, **kwargs)
+        for each in kwargs["tools"] if "tools" in kwargs else args[3]:
+            _check_tool(each)
+
+        async def request() -> dict[str, Any]:
+            response: Any = await (self._streamed if self._streams else self._inner.get_response)(*args, **kwargs)
+            # The next request sends only the fields that are set.
+            output = [item.to_dict(mode="json", warnings=False) for item in response.output]
+            return {**vars(response), "output": output, "usage": _USAGE.dump_python(response.usage, mode="json")}
+
+        recorded = await record("model", request, self._options)
+        # The client library does not validate either, and providers differ in details.
+        output = responses.Response.construct(output=recorded["output"]).output
+        return ModelResponse(**recorded | {"output": output, "usage": _USAGE.validate_python(recorded["usage"])})
+
+    async def _streamed(self, *args: Any, **kwargs: Any) -> ModelResponse:
+        last, items = None, []
+        stream: AsyncIterator[Any] = self._inner.stream_response(*args, **kwargs)
+        async with text_writer() as write:
+            async for event in stream:
+                if event.type == "response.output_text.delta":
+                    write(event.delta)
+                elif event.type == "response.output_item.done":
+                    items.append(event.item)
+                elif event.type == "response.completed":
+                    last = event.response
+        if last is None:
+            raise ConnectionError("the model's stream has ended without a complete response")
+        usage = _response_usage_to_usage(last.usage) if last.usage else Usage(requests=1)
+        id = None if last.id == FAKE_RESPONSES_ID else last.id
+        return ModelResponse(last.output or items, usage, id, getattr(last, "_request_id", None))
+
+    def stream_response(self, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
+        if in_workflow():
+            refuse("a workflow cannot use Runner.run_streamed; use run, and read the stream flotilla.agents.events")
+        return self._inner.stream_response(*args, **kwargs)
+
+
+# Tools
+
+
+@overload
+def tool(
+    inner: FunctionTool | Callable[..., Any],
+    /,
+    *,
+    retry: Retry | None = None,
+    at_most_once: bool = False,
+    inline: bool = False,
+) -> FunctionTool: ...
+@overload
+def tool(
+    *, retry: Retry | None = None, at_most_once: bool = False, inline: bool = False
+) -> Callable[[FunctionTool | Callable[..., Any]], FunctionTool]: ...
+def tool(inner: Any = None, /, *, retry: Retry | None = None, at_most_once: bool = False, inline: bool = False) -> Any:
+    """Returns a tool whose calls are steps. An `inline` tool is workflow code, and may wait or start children."""
+    if inner is None:
+        return functools.partial(tool, retry=retry, at_most_once=at_most_once, inline=inline)
+    if not isinstance(inner, FunctionTool):
+        inner = agents.function_tool(inner)
+    # A delegate makes steps of its own, and may ask for approvals.
+    options = Options(retry, at_most_once, inline or inner._is_agent_tool)
+    wrapped = copy.copy(inner)
+    wrapped.on_invoke_tool = _Invoker(inner, options.around(getattr(inner, "__wrapped__", None)))
+    return wrapped
+
+
+class _Invoker(_FailureHandlingFunctionToolInvoker):
+    """Puts the step inside the tool's error handler, so that a retry sees the errors that become text."""
+
+    def __init__(self, inner: FunctionTool, options: Options) -> None:
+        self._inner, self._options = inner, options
+        self._invoke_tool_impl = getattr(inner.on_invoke_tool, "_invoke_tool_impl", inner.on_invoke_tool)
+
+    def __agents_bind_function_tool__(self, function_tool: FunctionTool) -> "_Invoker":
+        return self
+
+    async def __call__(self, ctx: ToolContext[Any], input: str) -> Any:
+        invoker = self._inner.on_invoke_tool
+        if not in_workflow():
+            return await invoker(ctx, input)
+        try:
+            return await self._call(ctx, input)
+        except Exception as error:
+            # The model would go on after a cancellation, and would repeat a call whose outcome is unknown.
+            if isinstance(error, FlotillaError | WorkflowCodeError) or not isinstance(
+                invoker, _FailureHandlingFunctionToolInvoker
+            ):
+                raise
+            text = await maybe_invoke_function_tool_failure_error_function(
+                function_tool=self._inner, context=ctx, error=error
+            )
+            if text is None:
+                raise
+            invoker._on_handled_error(self._inner, error, input, ctx)
+            return text
+
+    async def _call(self, ctx: ToolContext[Any], input: str) -> Any:
+        call = ToolCall(ctx.tool_call_id, self._inner.name, _parsed(input))
+        if self._options.inline:
+            body = functools.partial(self._invoke_tool_impl, ctx, input)
+            return await call_tool(call, body, self._options, lambda result: (result, False))
+
+        async def invoke() -> dict[str, Any]:
+            own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
+            own.usage = copy.deepcopy(before)
+            outcome = self._dump(await self._invoke_tool_impl(own, input))
+            if own.usage != before:
+                outcome["usage"] = _USAGE.dump_python(_usage_delta(before, own.usage), mode="json")
+            return outcome
+
+        outcome = await call_tool(call, invoke, self._options, lambda each: (each["output"], False), ctx.context)
+        if "usage" in outcome:
+            ctx.usage.add(_USAGE.validate_python(outcome["usage"]))
+        return self._result.validate_python(outcome["output"]) if "isTyped" in outcome else outcome["output"]
+
+    @functools.cached_property
+    def _result(self) -> TypeAdapter[Any]:
+        return TypeAdapter(typing.get_type_hints(self._inner.__wrapped__)["return"])
+
+    def _dump(self, result: object) -> dict[str, Any]:
+        """The model reads `str(result)`, so a result that does not come back with that text is recorded as it."""
+        with contextlib.suppress(Exception):
+            plain = json.loads(json.dumps(to_jsonable_python(result), allow_nan=False))
+            is_structured = agents.ItemHelpers._convert_tool_output_as_structured(result) is not None
+            if str(plain) == str(result) or is_structured or self._inner.output_json_schema:
+                return {"output": plain}
+            if str(self._result.validate_python(plain)) == str(result):
+                return {"output": plain, "isTyped": True}
+        return {"output": str(result)}
+
+
+def mcp_server(server: S, /, *, retry: Retry | None = None) -> S:
+    """Makes steps of a server's tool lists and tool calls, and returns it. Connect it outside the workflow."""
+    from mcp import types
+
+    list_plainly, call_plainly = server.list_tools, server.call_tool
+
+    async def list_tools(*args: Any, **kwargs: Any) -> list[types.Tool]:
+        async def request() -> Any:
+            return to_jsonable_python(await list_plainly(*args, **kwargs))
+
+        if not in_workflow():
+            return await list_plainly(*args, **kwargs)
+        options = Options(for_model(MODEL_RETRY))
+        return [types.Tool.model_validate(each) for each in await record("mcp:tools", request, options)]
+
+    async def call(tool_name: str, arguments: Any, *args: Any, **kwargs: Any) -> types.CallToolResult:
+        async def request() -> Any:
+            return to_jsonable_python(await call_plainly(tool_name, arguments, *args, **kwargs))
+
+        if not in_workflow():
+            return await call_plainly(tool_name, arguments, *args, **kwargs)
+        # A server does not learn the model's ID of the call.
+        started = ToolCall(f"mcp-{current_run().execution}-{count('mcp')}", tool_name, arguments)
+        result = await call_tool(started, request, Options(retry), lambda each: (each["content"], each["isError"]))
+        return types.CallToolResult.model_validate(result)
+
+    vars(server).update({"list_tools": list_tools, "call_tool": call, _DURABLE: True})
+    return server
+
+
+# Sessions
+
+
+def session(inner: agents.Session | Callable[[], agents.Session], /) -> agents.Session:
+    """Returns a session whose reads and writes are steps. In a workflow, pass a function that opens the session."""
+    with allow_io():
+        opened = inner() if callable(inner) else inner
+    if hasattr(opened, "run_compaction"):
+        raise TypeError("a compacting session cannot be durable; wrap its underlying session, and compact in a step")
+    return _Session(opened)
+
+
+class _Session(agents.SessionABC):
+    def __init__(self, inner: agents.Session) -> None:
+        self._inner = inner
+        self.session_id, self.session_settings = inner.session_id, getattr(inner, "session_settings", None)
+
+    async def _call(self, method: str, *args: object) -> Any:
+        body = functools.partial(getattr(self._inner, method), *args)
+        return await (record(f"session:{method}", body, Options()) if in_workflow() else body())
+
+    async def get_items(self, limit: int | None = None) -> Any:
+        return await self._call("get_items", limit)
+
+    async def add_items(self, items: list[agents.TResponseInputItem]) -> None:
+        await self._call("add_items", items)
+
+    async def pop_item(self) -> Any:
+        return await self._call("pop_item")
+
+    async def clear_session(self) -> None:
+        await self._call("clear_session")

@@ -1,0 +1,303 @@
+"""Durable agents of pydantic-ai. The agent's loop is workflow code, and model requests and tool calls are steps."""
+
+import asyncio
+import copy
+import dataclasses
+import functools
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
+from contextvars import ContextVar
+from datetime import UTC, datetime, timedelta
+from typing import Any, Literal
+
+from pydantic_ai import (
+    Agent,
+    DeferredToolRequests,
+    DeferredToolResults,
+    RunContext,
+    ToolDenied,
+    _enqueue,
+    _utils,
+    messages,
+)
+from pydantic_ai import durable_exec as durable
+from pydantic_ai.agent import EventStreamHandler
+from pydantic_ai.exceptions import ApprovalRequired, CallDeferred
+from pydantic_ai.models import Model
+from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
+from pydantic_ai.usage import RunUsage
+
+from ._attempts import current_step
+from ._encoding import Duration
+from ._execution import in_workflow, running
+from ._logging import is_replaying
+from ._messages import awakeable
+from ._records import now, sleep
+from ._steps import Retry
+from .agents import MODEL_RETRY, ToolCall, approval, text_writer
+from .agents._calls import Body, Options, call_tool, record, refuse
+from .agents._replay import stable_id
+from .agents._retries import for_model
+from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
+
+__all__ = ["Durability", "ToolOptions"]
+
+ToolOptions = Options
+
+#: A tool's own copy of the run's usage, which tells its delegates' requests from those of parallel tools.
+_usage: ContextVar[RunUsage | None] = ContextVar("flotilla.usage", default=None)
+
+
+def _clock() -> datetime:
+    """Stamps messages with the workflow's time, so that they are equal in a replay."""
+    return datetime.fromtimestamp(execution.time(), UTC) if (execution := running()) else datetime.now(UTC)
+
+
+async def _detached(body: Body) -> Any:
+    """Resets the context variables that a step inherits from the workflow."""
+    _utils._disable_threads.set(False)
+    # Events of `ctx.emit` then come back with the result, and do not wake the workflow from the step.
+    _enqueue._UNIT_BODIES_RUN_HERE.set(None)
+    return await body()
+
+
+def _shown(outcome: dict[str, Any]) -> tuple[object, bool] | None:
+    if outcome["kind"] in ("approval_required", "call_deferred"):
+        return None
+    if "result" not in outcome:
+        return outcome.get("message", outcome["kind"]), True
+    result = outcome["result"]
+    return result.get("return_value", result) if isinstance(result, dict) else result, False
+
+
+class _Backend(durable.JournalCallableOperationBackend[Options]):
+    async def execute(
+        self, *, operation_id: object, name: str, body: Body, cache_key: tuple[Any, ...], config: Options
+    ) -> object:
+        if isinstance(operation_id, durable.ToolsetCallToolId):
+            return await self._call_tool(cache_key[0], cache_key[2], body, config)
+        if isinstance(operation_id, durable.ModelRequestId):
+            return await record("model", lambda: _detached(body), config, name.partition("__model.")[0])
+        return await record(name, lambda: _detached(body), config)
+
+    async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:
+        async def counted() -> Any:
+            before = copy.deepcopy(ctx.usage)
+            _usage.set(usage := copy.deepcopy(before))
+            outcome = await _detached(body)
+            return (
+                outcome
+                if usage == before
+                else outcome | {"usage_delta": durable.JSON_CODEC.dump(RunUsage, usage - before)}
+            )
+
+        arguments = ctx._tool_call.args_as_dict() if ctx._tool_call else None
+        call = ToolCall(ctx.tool_call_id or "", ctx._tool_call.tool_name if ctx._tool_call else name, arguments)
+        return await call_tool(call, counted, options, _shown, ctx.deps)
+
+    def execution_attempt(self) -> int:
+        return current_step().attempt
+
+
+class _Waiter(durable.ExternalEventWaiter):
+    async def wait(self, name: str, *, ask: Callable[[str], Awaitable[Any]], timeout: timedelta | None) -> Any:
+        event = await awakeable(name, timeout=timeout)
+        answer = await record(f"{name}.ask", lambda: _detached(lambda: ask(event.token)), Options())
+        try:
+            return await event.result() if answer is None else answer
+        except (TimedOut, Rejected) as error:
+            raise durable.ExternalEventError(str(error)) from error
+
+
+class Durability(durable.BaseDurabilityCapability[Any]):
+    """The capability that makes an agent durable in a workflow. Elsewhere it changes nothing.
+
+    `retry` is the policy of model requests. Without `stream`, they are not streamed and emit no text. `tools` has
+    options by tool name. Without `approvals`, the application handles calls that require one.
+    """
+
+    engine_spec = durable.DurabilityEngineSpec(
+        engine_name="Flotilla",
+        durable_unit_noun="step",
+        durable_container_noun="workflow",
+        codec=durable.JSON_CODEC,
+        serialization_failure=lambda error: Unencodable(str(error)),
+        toolset_lifecycles={
+            "function": "enter-outside-durable",
+            "mcp": "enter-outside-durable",
+            "dynamic": "enter-never",
+        },
+        unsupported_runtime_toolset_kinds=frozenset({"function", "mcp", "dynamic"}),
+        cancellation_error_types=(RunCancelled,),
+        thread_wakeable_loop=False,
+        _records_unit_failures=True,
+    )
+    _records_wrapper_toolset_leaves = True
+
+    def __init__(
+        self,
+        *,
+        retry: Retry = MODEL_RETRY,
+        stream: bool = True,
+        tools: Mapping[str, ToolOptions] | None = None,
+        approvals: bool = True,
+        approval_timeout: Duration | None = None,
+        models: Mapping[str, Model] | None = None,
+        event_stream_handler: EventStreamHandler[Any] | None = None,
+        name: str | None = None,
+    ) -> None:
+        super().__init__(models=models, event_stream_handler=event_stream_handler, name=name)
+        self._model_options = Options(for_model(retry, *durable.NON_RETRYABLE_ERRORS))
+        self._streams, self._tools = stream, dict(tools or {})
+        self._asks, self._approval_timeout = approvals, approval_timeout
+
+    @property
+    def in_durable_context(self) -> bool:
+        return in_workflow()
+
+    def get_durable_operation_backend(self) -> _Backend:
+        plain = Options()
+        config = durable.RoleBasedOperationConfig(
+            model=self._model_options, event=plain, capability=plain, tool=plain, resolve_tool=self._options_of
+        )
+        return _Backend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
+
+    async def wrap_run(self, ctx: RunContext[Any], *, handler: Any) -> Any:
+        if not in_workflow():
+            return await handler()
+        with _utils.disable_threads(), _utils.override_now_utc(_clock), durable.replay_scope(is_replaying=is_replaying):
+            return await super().wrap_run(ctx, handler=handler)
+
+    # Tools
+
+    def _options_of(self, operation: object, tool: Any, name: str) -> Options | Literal[False]:
+        if tool is None:
+            # Listing tools is as safe to repeat as a model request.
+            return self._model_options
+        options = self._tools.get(name, Options())
+        if options.inline:
+            if getattr(operation, "toolset_kind", None) != "function":
+                raise InvalidInput(f"tool '{name}' cannot be inline, because its toolset may do I/O")
+            return False
+        declared = getattr(tool.toolset, "tools", {}).get(name)
+        return options.around(getattr(declared, "function", None))
+
+    def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any] | None:
+        if in_workflow():
+            leaves: list[AbstractToolset[Any]] = []
+            toolset.apply(leaves.append)
+            for leaf in leaves:
+                bases = set(type(leaf).__mro__) - {AbstractToolset}
+                if not any(base.__module__.startswith("pydantic_ai") for base in bases):
+                    refuse(f"every replay would repeat the calls of {leaf.label}; return it from a DynamicToolset")
+            functions = [leaf for leaf in leaves if isinstance(leaf, FunctionToolset)]
+            unknown = set(self._tools).difference(*(leaf.tools for leaf in functions))
+            if unknown and len(functions) == len(leaves):
+                refuse(f"Durability has options for {sorted(unknown)}, but agent '{self.name}' has no such tool")
+        return super().get_wrapper_toolset(toolset)
+
+    async def wrap_tool_execute(
+        self, ctx: RunContext[Any], *, call: Any, tool_def: Any, args: Any, handler: Any
+    ) -> Any:
+        execute = functools.partial(
+            super().wrap_tool_execute, ctx, call=call, tool_def=tool_def, args=args, handler=handler
+        )
+        if not in_workflow() or not (tool_def.durable is False or self._tools.get(call.tool_name, Options()).inline):
+            return await execute()
+        started = ToolCall(call.tool_call_id, call.tool_name, call.args_as_dict())
+        return await call_tool(
+            started,
+            execute,
+            Options(inline=True),
+            lambda result: (getattr(result, "return_value", result), False),
+            waits=(ApprovalRequired, CallDeferred),
+        )
+
+    def _build_dynamic_toolset(self, toolset: Any) -> Any:
+        built = super()._build_dynamic_toolset(toolset)
+        # Workflow code could not close a connection that a step has left open.
+        built._units_share_run_context = False
+        return built
+
+    def _durable_run_context(self, ctx: RunContext[Any]) -> RunContext[Any]:
+        usage = _usage.get()
+        return super()._durable_run_context(ctx if usage is None else dataclasses.replace(ctx, usage=usage))
+
+    def _rolls_up_child_workflow_usage(self) -> bool:
+        return True
+
+    # Waits
+
+    async def handle_deferred_tool_calls(
+        self, ctx: RunContext[Any], *, requests: DeferredToolRequests
+    ) -> DeferredToolResults | None:
+        is_output = getattr(getattr(ctx.agent, "_output_schema", None), "allows_deferred_tools", False)
+        if not in_workflow() or not self._asks or is_output:
+            return None
+        results = DeferredToolResults()
+
+        async def ask(call: messages.ToolCallPart) -> None:
+            id = call.tool_call_id
+            answer = await approval(call.tool_name, call.args_as_dict(), call_id=id, timeout=self._approval_timeout)
+            results.approvals[id] = answer.approved or ToolDenied(answer.reason)
+
+        await asyncio.gather(*map(ask, requests.approvals))
+        return results
+
+    def external_event_waiter(self) -> durable.ExternalEventWaiter:
+        return _Waiter()
+
+    async def durable_sleep(self, seconds: float) -> None:
+        await sleep(max(seconds, 0))
+
+    # Streaming
+
+    @property
+    def has_wrap_run_event_stream(self) -> bool:
+        return (self._streams and in_workflow()) or super().has_wrap_run_event_stream
+
+    def _model_stream_event_handler(self) -> EventStreamHandler[Any] | None:
+        return self._emit_text if self._streams else self._event_stream_handler
+
+    async def _emit_text(self, ctx: RunContext[Any], stream: AsyncIterable[messages.AgentStreamEvent]) -> None:
+        async def tapped() -> AsyncIterator[messages.AgentStreamEvent]:
+            async for event in stream:
+                if isinstance(event, messages.PartStartEvent) and isinstance(event.part, messages.TextPart):
+                    write(event.part.content)
+                elif isinstance(event, messages.PartDeltaEvent) and isinstance(event.delta, messages.TextPartDelta):
+                    write(event.delta.content_delta)
+                yield event
+
+        async with text_writer() as write:
+            rest = tapped()
+            if self._event_stream_handler is not None:
+                await self._event_stream_handler(ctx, rest)
+            async for _ in rest:
+                pass
+
+    # IDs and time
+
+    def get_default_run_id(self) -> str | None:
+        return str(stable_id("agent run")) if in_workflow() else None
+
+    def get_default_conversation_id(self, run_id: str) -> str | None:
+        return durable.conversation_id_from_run_id(run_id) if in_workflow() else None
+
+    def get_run_clock(self) -> Callable[[], datetime] | None:
+        return _clock if in_workflow() else None
+
+    async def get_run_start_time(self, run_id: str) -> datetime | None:
+        return await now("agent") if in_workflow() else None
+
+
+_iterate = Agent.iter
+
+
+@functools.wraps(_iterate)
+def _iterate_checked(agent: Agent[Any, Any], /, *args: Any, **kwargs: Any) -> Any:
+    """The guard against I/O would miss a request on a connection that a durable agent has left open."""
+    if in_workflow() and Durability.from_agent(agent) is None:
+        refuse(f"agent '{agent.name}' is not durable; create it with capabilities=[flotilla.pydantic_ai.Durability()]")
+    return _iterate(agent, *args, **kwargs)
+
+
+Agent.iter = _iterate_checked  # type: ignore[method-assign, assignment]
