@@ -1,0 +1,87 @@
+"""The workflows whose runs the tests look at."""
+
+import asyncio
+
+import flotilla
+
+MARKUP = "<img src=x onerror=alert(1)><u>bold</u>"
+
+more = flotilla.Signal("more", int)
+approval = flotilla.Signal("approval", str)
+limit = flotilla.Update("limit", int, int)
+deployed = {"step": "pack", "card": "declined"}
+
+
+@flotilla.step
+async def echo(value: object) -> object:
+    return value
+
+
+@flotilla.step(retry=flotilla.Retry(attempts=2, delay=0.01))
+async def ask(tokens: int) -> str:
+    await flotilla.emit(f"about {MARKUP}", stream="flotilla.summary")
+    if flotilla.current_step().attempt == 1:
+        await flotilla.emit("a false start")
+        raise ConnectionError("the model hung up")
+    await asyncio.gather(*(flotilla.emit(f"t{number} ") for number in range(tokens)))
+    return f"answer {MARKUP}"
+
+
+@flotilla.step
+async def charge() -> str:
+    if deployed["card"] == "declined":
+        raise ValueError("the card is declined")
+    return "paid"
+
+
+@flotilla.workflow
+async def agent(tokens: int) -> None:
+    await ask(tokens)
+    await echo("refund")
+
+
+@flotilla.workflow
+async def ticker(count: int, keep_last: int | None = None) -> None:
+    for number in range(count):
+        await flotilla.emit(number, keep_last=keep_last)
+    await echo(count)
+
+
+@flotilla.workflow
+async def desk() -> None:
+    @limit.handle
+    async def set_limit(cents: int) -> int:
+        await echo.options(name="store")(cents)
+        return cents + 1
+
+    await flotilla.child(ticker, 2)
+    await flotilla.child(countdown, 1, id="named child")
+    await approval.receive()
+
+
+@flotilla.workflow
+async def payment() -> str:
+    await echo("reserved")
+    return await charge()
+
+
+@flotilla.workflow(strict=True)
+async def shipment() -> None:
+    await echo.options(name=deployed["step"])(1)
+    await approval.receive()
+
+
+@flotilla.workflow
+async def batches() -> None:
+    async for count in more:
+        await asyncio.gather(*(echo(f"item {number}") for number in range(count)))
+
+
+@flotilla.workflow
+async def countdown(left: int) -> None:
+    await echo.options(name=f"left {left}")(left)
+    if left:
+        await flotilla.continue_as_new(left - 1)
+
+
+WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown]

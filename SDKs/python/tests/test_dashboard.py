@@ -1,0 +1,182 @@
+"""The dashboard's page of a run, in a browser."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from dashboard import shown_runs as runs
+from dashboard.browser import CHROMIUM, Browser, elements
+from dashboard.source_proxy import source_proxy
+from flotilla import BlockingNode
+from support import eventually
+
+pytestmark = pytest.mark.skipif(not CHROMIUM, reason="Chromium is not installed")
+
+requests: list[str] = []
+
+
+@pytest.fixture(scope="module")
+def node() -> Iterator[BlockingNode]:
+    with BlockingNode(runs.WORKFLOWS, memory=True, http="127.0.0.1:0") as node:
+        yield node
+
+
+@pytest.fixture(scope="module")
+def browser(node: BlockingNode, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+    with source_proxy(node.http_address, requests) as url:
+        browser = Browser(tmp_path_factory.mktemp("browser"))
+        try:
+            browser.attach()
+            browser.call("Page.navigate", url=f"{url}/#/workers")
+            browser.sees("No workers.")
+            yield browser
+        finally:
+            browser.close()
+
+
+@pytest.fixture
+def page(browser: Browser) -> Iterator[Browser]:
+    browser.resize(1200)
+    browser.complaints.clear()
+    yield browser
+    assert not browser.complaints
+
+
+def visit(page: Browser, id: str) -> None:
+    requests.clear()
+    page.evaluate(f"location.hash = '#/run/{id}'")
+    page.sees(id, "h1")
+
+
+def confirm(page: Browser, verb: str) -> None:
+    page.click(verb, "dialog button")
+    page.wait("document.querySelector('.answer[data-kind=done]')")
+    page.click("Close")
+    page.wait("!document.querySelector('dialog')")
+
+
+def test_a_step_has_its_attempts_and_emits_and_fetches_them_when_it_is_opened(
+    node: BlockingNode, page: Browser
+) -> None:
+    node.start(runs.agent, 1100, id="agent").result()
+    visit(page, "agent")
+    page.sees(runs.MARKUP, ".name")
+    assert page.texts(".name") == [f"ask about {runs.MARKUP}", "echo"]
+    assert page.texts(".pill") == ["2 attempts", "1,100 emits"]
+    assert not [path for path in requests if "values=1" in path or "progress" in path]
+
+    page.click("ask")
+    page.sees("t1099 ", ".block:not(.retracted)")
+    page.sees("a false start", ".retracted")
+    page.sees(f"answer {runs.MARKUP}")
+    page.click("Stack")
+    page.sees("raise ConnectionError", ".attempts")
+    page.resize(360)
+    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
+    assert not page.texts("main img, main u")
+    page.click("Internal records")
+    page.sees("$inner/writer")
+
+
+def test_emits_without_a_source_share_a_row(node: BlockingNode, page: Browser) -> None:
+    node.start(runs.ticker, 30, id="ticker").result()
+    visit(page, "ticker")
+    assert page.texts(".name") == ["stream progress", "echo"]
+    page.click("stream")
+    page.sees("28\n29", ".emitted")
+
+
+def test_the_kept_values_of_a_stream_are_shown_without_the_dropped_ones(node: BlockingNode, page: Browser) -> None:
+    node.start(runs.ticker.bind(30, keep_last=2), id="trimmed").result()
+    visit(page, "trimmed")
+    page.click("stream")
+    page.sees("28\n29", ".emitted")
+    assert not page.texts(".problem")
+
+
+def test_handlers_follow_their_messages_and_children_open_in_place(node: BlockingNode, page: Browser) -> None:
+    node.start(runs.desk, id="desk").update(runs.limit, 41)
+    visit(page, "desk")
+    page.click("update limit", ".row:has(+ .handled) summary")
+    page.sees("42", "[data-key=Reply]")
+    assert page.texts(".handled .name") == ["store"]
+    page.click("child ticker")
+    page.sees("stream progress", ".row .row")
+    page.click("child countdown")
+    page.sees("left 0", ".row .row")
+    assert page.texts(".row a") == ["desk/ticker/0", "named child"]
+
+
+def test_a_failed_step_is_forked_and_retried(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.payment, id="payment")
+    eventually(lambda: run.describe()["status"] == "failed")
+    visit(page, "payment")
+    page.click("Show the step")
+    page.sees("raise ValueError", ".attempts")
+    runs.deployed["card"] = "valid"
+    page.click("Fork from here", ".row button")
+    page.call("Input.insertText", text="forked")
+    confirm(page, "Fork")
+    assert node.get_run("forked").result(timeout=30) == "paid"
+    page.click("Retry", ".row button")
+    confirm(page, "Retry")
+    page.sees('"paid"', ".row")
+    assert not page.texts(".row [data-status=failed]")
+
+
+def test_a_difference_is_accepted_only_after_a_confirmation(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.shipment, id="shipment")
+    eventually(lambda: run.describe()["waits"])
+    run.pause()
+    runs.deployed["step"] = "wrap"
+    run.signal(runs.approval, "ann")
+    run.resume()
+    eventually(lambda: run.describe()["status"] == "paused")
+    visit(page, "shipment")
+    page.sees("starts step wrap#0", ".cause")
+    page.click("Accept the change")
+    page.sees("Accepting the change starts the call.", "dialog")
+    assert run.describe()["status"] == "paused"
+    confirm(page, "Accept and resume")
+    run.result(timeout=30)
+
+
+def test_executions_link_to_each_other(node: BlockingNode, page: Browser) -> None:
+    node.start(runs.countdown, 2, id="countdown").result()
+    visit(page, "countdown")
+    for link, left in ("Previous", 1), ("Previous", 2), ("Next", 1), ("Next", 0):
+        page.click(link)
+        page.sees(f"left {left}", ".name")
+
+
+def test_a_long_run_is_followed_until_the_viewer_reads_a_row(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.batches, id="batches")
+    run.signal(runs.more, 300)
+    visit(page, "batches")
+    page.click("Jump to end")
+    page.sees("of 302 rows")
+    run.signal(runs.more, 20)
+    page.sees("174 to 323 of 323 rows")
+    assert page.evaluate(f"{elements('.row')}.at(-1).getBoundingClientRect().bottom <= innerHeight")
+
+    page.click("signal more #2")
+    for key in "ArrowLeft", "ArrowUp", "ArrowRight":
+        page.key(key)
+    page.sees('"item ', ".more")
+    place = "[document.activeElement.parentNode.innerText, document.activeElement.getBoundingClientRect().top]"
+    before = page.evaluate(place)
+    requests.clear()
+    run.signal(runs.more, 20)
+    page.sees("174 to 323 of 344 rows")
+    assert page.evaluate(place) == before
+    assert all("after=" in path for path in requests if "/history" in path)
+
+    page.key("Home")
+    page.sees("1 to 150 of")
+    page.click("Show later rows")
+    page.sees("1 to 300 of")
+    page.click("", ".toolbar > input")
+    page.call("Input.insertText", text="echo #277")
+    page.sees("1 row", ".axis")
+    page.click("echo #277")
+    page.sees('"item 277"')
