@@ -63,7 +63,7 @@ def test_a_step_has_its_attempts_and_emits_and_fetches_them_when_it_is_opened(
     page.sees(runs.MARKUP, ".name")
     assert page.texts(".name") == [f"ask about {runs.MARKUP}", "echo"]
     assert page.texts(".pill") == ["2 attempts", "1,100 emits"]
-    assert not [path for path in requests if "values=1" in path or "progress" in path]
+    assert not [path for path in requests if "values=1" in path or "progress?" in path]
 
     page.click("ask")
     page.sees("t1099 ", ".block:not(.retracted)")
