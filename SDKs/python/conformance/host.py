@@ -14,6 +14,7 @@ import message_workflows
 import order_workflows
 import portable_workflows
 import step_workflows
+import stream_workflows
 
 import flotilla
 
@@ -30,6 +31,7 @@ async def main(role: str, words: list[str]) -> None:
         order_workflows,
         portable_workflows,
         step_workflows,
+        stream_workflows,
     )
     definitions = [
         each

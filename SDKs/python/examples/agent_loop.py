@@ -21,8 +21,6 @@ class Message:
 @dataclass
 class Token:
     text: str
-    #: A retried step emits its tokens again. Readers discard those of the earlier attempt.
-    attempt: int
 
 
 @dataclass
@@ -47,7 +45,7 @@ async def ask_model(messages: list[Message]) -> str:
     step, answer = flotilla.current_step(), ""
     async for text in mock_model(messages):
         step.heartbeat()
-        await events.emit(Token(text, step.attempt))
+        await events.emit(Token(text))
         answer += text
     return answer.strip()
 
@@ -78,11 +76,14 @@ async def agent(prompt: str) -> str:
 async def main() -> None:
     async with flotilla.Node([agent], memory=True) as node:
         run = await node.start(agent, "Please refund my kettle.")
-        async for event in run.stream(events):
-            match event.value:
-                case Token(text):
+        async for event in run.stream(events, retractions=True):
+            match event:
+                case flotilla.Retraction():
+                    # A user interface would remove the tokens that have this `attempt_id`.
+                    print("[discarded]")
+                case flotilla.StreamEvent(Token(text)):
                     print(text, end="", flush=True)
-                case Question(action, token):
+                case flotilla.StreamEvent(Question(action, token)):
                     print(f"\napproving: {action}")
                     await node.resolve(token, True)
         print(f"\nresult: {await run.result()}")

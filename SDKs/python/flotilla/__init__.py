@@ -9,6 +9,7 @@ from ._children import Child, call, child, graph, start_child, task
 from ._client import Client
 from ._converters import converter
 from ._error_classes import error
+from ._execution import in_workflow
 from ._guard import allow_io
 from ._handlers import wait_for_handlers
 from ._interceptors import InterceptedCall, Interceptor
@@ -20,6 +21,7 @@ from ._records import (
     Stream,
     attributes,
     checkpoint,
+    close_stream,
     emit,
     is_cancelled,
     latest,
@@ -31,11 +33,13 @@ from ._records import (
     timeout,
     uuid,
 )
-from ._runs import Run, StreamEvent, UpdateHandle
+from ._runs import Run, UpdateHandle
 from ._scopes import Compensation, MapResults, compensating, map
 from ._services import Instance, Service, service
 from ._shield import shield
 from ._steps import Retry, Step, poll, step
+from ._streams import Retraction, StreamEvent, StreamToken
+from ._transcripts import Transcript
 from ._workflows import (
     RunInfo,
     StartOptions,
@@ -167,6 +171,7 @@ __all__ = [
     "Refused",
     "Rejected",
     "ResultTooLarge",
+    "Retraction",
     "Retry",
     "Run",
     "RunCancelled",
@@ -184,12 +189,14 @@ __all__ = [
     "Stopped",
     "Stream",
     "StreamEvent",
+    "StreamToken",
     "Task",
     "TaskCancelled",
     "TaskError",
     "TaskFailure",
     "TimedOut",
     "TooManyWorkflows",
+    "Transcript",
     "Unavailable",
     "UndecodableInput",
     "UndecodableResult",
@@ -217,6 +224,7 @@ __all__ = [
     "call",
     "checkpoint",
     "child",
+    "close_stream",
     "compensating",
     "condition",
     "continue_as_new",
@@ -228,6 +236,7 @@ __all__ = [
     "get_logger",
     "graph",
     "headers",
+    "in_workflow",
     "is_cancelled",
     "is_replaying",
     "latest",

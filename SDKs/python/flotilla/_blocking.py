@@ -11,7 +11,7 @@ import threading
 import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
+from typing import Any, Concatenate, Generic, Literal, ParamSpec, Self, TypeVar, Unpack, overload
 
 from . import _exit_hold, _greenlets, _uvicorn
 from ._client import Client, StartSettings
@@ -24,7 +24,8 @@ from ._messages import Query, Signal, Update
 from ._node import Node
 from ._objects import Method, Object
 from ._records import Stream
-from ._runs import Run, StreamEvent, UpdateHandle
+from ._runs import Run, UpdateHandle
+from ._streams import Retraction, StreamEvent, StreamToken
 from ._subtasks import own_loops
 from ._termination import termination
 from ._threads import ABANDONED_MAX
@@ -364,12 +365,30 @@ class BlockingRun(_Facade, Generic[Out]):
         return self._thread.run(self.aio.query, query, input)
 
     @overload
-    def stream(self, stream: Stream[T], *, after: str | None = None) -> Iterator[StreamEvent[T]]: ...
+    def stream(
+        self, stream: Stream[T], *, after: str | None = None, retractions: Literal[False] = False
+    ) -> Iterator[StreamEvent[T]]: ...
     @overload
-    def stream(self, stream: str = "progress", *, after: str | None = None) -> Iterator[StreamEvent[Any]]: ...
-    def stream(self, stream: Any = "progress", *, after: str | None = None) -> Iterator[StreamEvent[Any]]:
+    def stream(
+        self, stream: str = "progress", *, after: str | None = None, retractions: Literal[False] = False
+    ) -> Iterator[StreamEvent[Any]]: ...
+    @overload
+    def stream(
+        self, stream: Stream[T], *, after: str | None = None, retractions: bool
+    ) -> Iterator[StreamEvent[T] | Retraction]: ...
+    @overload
+    def stream(
+        self, stream: str = "progress", *, after: str | None = None, retractions: bool
+    ) -> Iterator[StreamEvent[Any] | Retraction]: ...
+    def stream(
+        self, stream: Any = "progress", *, after: str | None = None, retractions: bool = False
+    ) -> Iterator[StreamEvent[Any] | Retraction]:
         """See `Run.stream`."""
-        return self._thread.iterate(self.aio.stream(stream, after=after))
+        return self._thread.iterate(self.aio.stream(stream, after=after, retractions=retractions))
+
+    def stream_token(self, *, expires: Duration | None = None) -> StreamToken:
+        """See `Run.stream_token`."""
+        return self._thread.run(self.aio.stream_token, expires=expires)
 
     def checkpoint(self, key: str, type: TypeForm[Value] = JSON, *, timeout: Duration | None = None) -> Value:
         """See `Run.checkpoint`."""

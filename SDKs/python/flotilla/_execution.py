@@ -364,7 +364,7 @@ class Execution(WorkflowLoop):
         self.last_number = number
         call = self.calls[number] = Call(self, number, branch)
         call.label = name
-        if kind >= frames.BRANCH:
+        if frames.BRANCH <= kind <= frames.HANDLE:
             call.cause = self.cause_of_calls(branch)
         elif kind == frames.PATCHED and self.patches is not None and not self._is_silent:
             # Adding or removing a patch must not change the order in which tasks run.

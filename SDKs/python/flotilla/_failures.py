@@ -12,12 +12,13 @@ from typing import Any
 
 from . import _error_classes as _classes
 from ._decoding import DecodingError, parse
-from ._encoding import encode, warn
+from ._encoding import encode, present, warn
 from .errors import Failure, FlotillaError, RunCancelled, WorkflowCodeError
 
 BRANCH_CANCELLED = "branchCancelled"
 _MESSAGE_MAX = 16_000
 _STACK_MAX = 2_000
+_STACK_BYTES_MAX = 3_900
 _STACK_MESSAGE_MAX = 500
 _ORIGIN = "_flotilla_origin"
 _CAUSE_OF = "_flotilla_cause_of"
@@ -66,16 +67,18 @@ def _causes_of_calls(problem: BaseException) -> list[BaseException]:
     return [cause for call in calls if isinstance(cause := getattr(call, "cause", None), BaseException)]
 
 
-def describe_work(problem: BaseException) -> bytes:
+def describe_work(problem: BaseException, has_stack: bool = False) -> bytes:
     """Like `describe`, but keeps the `cause` of a failed call that a step or a query handler passes on."""
+    # The engine would cut off the end, which has the innermost frames.
+    shown = stack(problem).encode()[-_STACK_BYTES_MAX:].decode(errors="ignore") if has_stack else None
     call = next((link for link in _classes.causes(problem) if isinstance(link, FlotillaError)), None)
     if call is None or call.cause is None or (value := _classes.value_of(problem, call.cause)) is None:
-        return describe(problem)
+        return describe(problem, shown)
     name = _classes.name_of(type(problem))
     if call is problem and not _classes.is_registered(problem):
         # The engine would drop a value beside a code.
         name, value[_CODE] = f"WorkflowError.{call.code}", call.code
-    return encode({"type": name, "message": _text(problem), "value": value})
+    return encode({"type": name, "message": _text(problem), "value": value} | present(stack=shown))
 
 
 def exception(members: dict[str, Any]) -> BaseException:

@@ -16,7 +16,8 @@ class Node(Client):
     """A Flotilla node inside this process. It stores runs, and executes those of its workflows.
 
     Give it `data`, or `memory=True`. Add `id`, `listen` and `join` for a fleet, and `http` for the API and the
-    dashboard. Other keywords are options of `flotilla node run`, such as `step_grace_period="30s"`.
+    dashboard. `allow_origin` lists the sites whose pages may read streams with a token. Other keywords are
+    options of `flotilla node run`, such as `step_grace_period="30s"`.
 
     Several processes may open one directory, unless it is `exclusive`. One is the node, and another takes over when
     it ends. `threads` limits the plain `def` steps that run at once. A run that waits longer than `evict_after`
@@ -34,6 +35,7 @@ class Node(Client):
         listen: str | None = None,
         join: str | Iterable[str] | None = None,
         http: str | None = None,
+        allow_origin: str | Iterable[str] | None = None,
         exclusive: bool = False,
         threads: int = 64,
         evict_after: Duration | None = None,
@@ -49,7 +51,7 @@ class Node(Client):
             self,
             "node",
             {"data": directory, "memory": memory, "id": id, "listen": listen, "join": addresses(join), "http": http}
-            | {"strict_replay": strict_replay or None}
+            | {"strict_replay": strict_replay or None, "allow_origin": addresses(allow_origin)}
             | settings,
             definitions,
             threads,

@@ -1,4 +1,4 @@
-"""Timers, recorded values, checkpoints, streams and attributes. All but `patched` work inside steps too."""
+"""Timers, recorded values, checkpoints, streams and attributes. Most of them work inside steps too."""
 
 import asyncio
 import contextlib
@@ -150,6 +150,11 @@ async def emit(value: object, stream: str = "progress", *, keep_last: int | None
     await _record("emit", frames.EMIT, stream, await encode_in_run(UNDECLARED, value), keep_last)
 
 
+async def close_stream(stream: str = "progress") -> None:
+    """Ends a stream for its readers, while the run continues. A later `emit` opens it again."""
+    await required("close_stream").call(frames.CLOSE_STREAM, stream).reply()
+
+
 class Stream(Generic[Value]):
     """A stream's name and the type of its values, for both the workflow and its readers."""
 
@@ -161,6 +166,10 @@ class Stream(Generic[Value]):
     async def emit(self, value: Value, *, keep_last: int | None = None) -> None:
         """Appends a value to this stream of the current run. See `flotilla.emit`."""
         await _record("emit", frames.EMIT, self.name, await encode_in_run(self._codec, value), keep_last)
+
+    async def close(self) -> None:
+        """Ends this stream of the current run. See `flotilla.close_stream`."""
+        await close_stream(self.name)
 
 
 async def set_attributes(changes: Mapping[str, str | None], *, name: str = "") -> None:

@@ -4,9 +4,8 @@ import asyncio
 import contextlib
 import math
 from collections.abc import AsyncIterator, Callable, Mapping
-from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, Generic, Literal, TypeVar, overload
 
 from . import _failures, _headers
 from ._codec import ANY
@@ -17,6 +16,7 @@ from ._messages import Query, Signal, Update
 from ._records import Stream
 from ._saved_values import UNDECLARED
 from ._session import WAIT, WAIT_SECONDS, Document, Session, decoded, path
+from ._streams import Retraction, StreamEvent, StreamToken, changes_in
 from ._typing import JSON, Reply, TypeForm, Value
 from .errors import FlotillaError, TimedOut, WrongState
 
@@ -27,16 +27,6 @@ Out = TypeVar("Out")
 # This delays a timeout only if the cluster does not answer.
 _DESCRIBE_SECONDS = 0.1
 _ANSWER_SECONDS = 2.0
-
-
-@dataclass(frozen=True)
-class StreamEvent(Generic[T]):
-    """A value that a run has emitted."""
-
-    value: T
-    #: Pass it as `after` to continue behind this event.
-    position: str
-    recorded_at: datetime
 
 
 def signal_members(signal: Signal[Any] | str, value: object) -> tuple[str, Document]:
@@ -272,22 +262,42 @@ class Run(Generic[Out]):
         return decoded(output.decode, answer.get("output"), f"the answer to query '{name}'")
 
     @overload
-    def stream(self, stream: Stream[T], *, after: str | None = None) -> AsyncIterator[StreamEvent[T]]: ...
+    def stream(
+        self, stream: Stream[T], *, after: str | None = None, retractions: Literal[False] = False
+    ) -> AsyncIterator[StreamEvent[T]]: ...
     @overload
-    def stream(self, stream: str = "progress", *, after: str | None = None) -> AsyncIterator[StreamEvent[Any]]: ...
+    def stream(
+        self, stream: str = "progress", *, after: str | None = None, retractions: Literal[False] = False
+    ) -> AsyncIterator[StreamEvent[Any]]: ...
+    @overload
+    def stream(
+        self, stream: Stream[T], *, after: str | None = None, retractions: bool
+    ) -> AsyncIterator[StreamEvent[T] | Retraction]: ...
+    @overload
+    def stream(
+        self, stream: str = "progress", *, after: str | None = None, retractions: bool
+    ) -> AsyncIterator[StreamEvent[Any] | Retraction]: ...
     async def stream(
-        self, stream: Stream[Any] | str = "progress", *, after: str | None = None
-    ) -> AsyncIterator[StreamEvent[Any]]:
-        """Yields what the run has emitted and will emit, until it ends."""
+        self, stream: Stream[Any] | str = "progress", *, after: str | None = None, retractions: bool = False
+    ) -> AsyncIterator[StreamEvent[Any] | Retraction]:
+        """Yields what the run has emitted and will emit, until it ends or closes the stream.
+
+        With `retractions`, a `Retraction` follows the events of each attempt that has ended without a result.
+        """
         name, decode = (stream, unchanged) if isinstance(stream, str) else (stream.name, stream._decode)
         while True:
             page = await self._session._document("GET", self._path("stream"), stream=name, after=after, wait=WAIT)
-            for event in page["events"]:
-                value = decoded(decode, event["value"], f"a value of stream '{name}'")
-                yield StreamEvent(value, event["position"], datetime.fromisoformat(event["recordedAt"]))
+            for change in changes_in(page, name, decode):
+                if retractions or not isinstance(change, Retraction):
+                    yield change
             if page["ended"]:
                 return
             after = page.get("next") or after
+
+    async def stream_token(self, *, expires: Duration | None = None) -> StreamToken:
+        """Lets a browser read this run's streams, for 15 minutes by default and for at most 24 hours."""
+        token = await self._session._document("POST", self._path("tokens"), present(expires=duration(expires)))
+        return StreamToken(token["path"], datetime.fromisoformat(token["expiresAt"]))
 
     async def checkpoint(self, key: str, type: TypeForm[Value] = JSON, *, timeout: Duration | None = None) -> Value:
         """Returns the last value under a key, or waits for the first. Raises `TimedOut` after `timeout`."""

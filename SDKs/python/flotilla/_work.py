@@ -267,7 +267,8 @@ class Work:
     def fail(self, problem: BaseException, is_permanent: bool = False) -> None:
         """Answers with an error."""
         flags = (frames.PERMANENT if is_permanent else 0) | (frames.ABANDONED if self._is_abandoned else 0)
-        payload = _failures.describe_work(_failures.decisive(problem))
+        has_stack = self.is_attempt and not isinstance(problem, asyncio.CancelledError)
+        payload = _failures.describe_work(_failures.decisive(problem), has_stack)
         self.answer(frames.pack(frames.FAILED, self.number, flags=flags, options=self.failure_options, payload=payload))
 
     def answer(self, frame: bytes) -> None:
