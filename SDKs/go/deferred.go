@@ -87,7 +87,8 @@ func (e *execution) noteResume(b *branch) {
 func (b *branch) noteWait(kind wire.Kind) {
 	switch kind {
 	case wire.Now, wire.Random, wire.UUID, wire.IsCancelled, wire.Patched, wire.Shield, wire.FixInput,
-		wire.Checkpoint, wire.Latest, wire.Emit, wire.SetAttributes, wire.Attributes, wire.Reply, wire.Reject:
+		wire.Checkpoint, wire.Latest, wire.Emit, wire.SetAttributes, wire.Attributes, wire.Reply, wire.Reject,
+		wire.CloseStream, wire.Transcript:
 	default:
 		copy(b.waits[1:], b.waits[:])
 		b.waits[0] = pastWait{resume: b.lastResume}

@@ -1,12 +1,6 @@
 package flotilla
 
-import (
-	"context"
-	"encoding/json"
-	"time"
-
-	"flotilla.example/flotilla/internal/wire"
-)
+import "flotilla.example/flotilla/internal/wire"
 
 // Recorder is a *Context or an *Attempt. What an attempt records is recorded again if its step is retried.
 type Recorder interface {
@@ -99,61 +93,4 @@ func Attributes(r Recorder) (map[string]string, error) {
 		return nil, err
 	}
 	return decodeAs[map[string]string](payload, ErrProtocolError, "the attributes")
-}
-
-// Stream is a named sequence of values that a run emits and clients follow.
-type Stream[T any] struct{ name string }
-
-// NewStream defines a stream. The dashboard and the command line show the one named "progress" by default.
-func NewStream[T any](name string) Stream[T] { return Stream[T]{name} }
-
-// Emit appends a value to the stream.
-func (s Stream[T]) Emit(r Recorder, value T) error {
-	return recordValue(r, wire.Emit, s.name, value, &options{})
-}
-
-// EmitKeepLast is like Emit, and drops all but the stream's last n values. n must be at least 1. A reader whose next
-// value was dropped gets ErrInvalidPage.
-func (s Stream[T]) EmitKeepLast(r Recorder, value T, n int) error {
-	return recordValue(r, wire.Emit, s.name, value, keepLast(n))
-}
-
-// StreamEvent is one value of a stream.
-type StreamEvent[T any] struct {
-	// Position lets a later Follow resume after this event.
-	Position   string
-	RecordedAt time.Time
-	Value      T
-}
-
-// Follow calls visit for each value after a position, or from the start if after is empty. It returns when the run
-// has ended, or with the first error of visit.
-func (s Stream[T]) Follow(ctx context.Context, c Caller, id, after string, visit func(StreamEvent[T]) error) error {
-	for {
-		target := withQuery(runPath(id, "stream"), object{"stream": s.name, "after": after, "wait": longPoll})
-		page, err := get[struct {
-			Ended  bool
-			Next   string
-			Events []StreamEvent[json.RawMessage]
-		}](ctx, c, target)
-		if err != nil {
-			return err
-		}
-		for _, event := range page.Events {
-			value, err := decodeAs[T](event.Value, ErrUndecodableResult, "a value of stream '"+s.name+"'")
-			if err == nil {
-				err = visit(StreamEvent[T]{event.Position, event.RecordedAt, value})
-			}
-			if err != nil {
-				return err
-			}
-			after = event.Position
-		}
-		if page.Ended {
-			return nil
-		}
-		if page.Next != "" {
-			after = page.Next
-		}
-	}
 }

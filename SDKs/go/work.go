@@ -132,7 +132,11 @@ func (w *work) answerFrame(result []byte, err error, isPermanent, isAborted bool
 		}
 		isPermanent = true
 	}
-	f.Kind, f.Payload = wire.Failed, w.report(err, isAborted).bytes()
+	r := w.report(err, isAborted)
+	if w.frame.Kind == wire.Attempt {
+		r.Stack = stackOf(err)
+	}
+	f.Kind, f.Payload = wire.Failed, r.bytes()
 	if isPermanent {
 		f.Flags = wire.Permanent
 	}

@@ -17,7 +17,7 @@ var definitions = []flotilla.Definition{
 	values, steps, attempts, stepErrors, stepTimeouts, atMostOnce, recordedValues, records, payloads, repair, patch,
 	mismatch, parallel, race, timeouts, cancellation, cancelledStep, saga, maps, branches, countdown, sum, account,
 	awakeables, double, children, parent, parentGo, onlyGo, counter, objects, tasks, orderProcessing, benchmarkSteps,
-	scopes, portableGo, sendPortableGo, cart, facts, tidy, cancelChildren, throttled,
+	scopes, portableGo, sendPortableGo, cart, facts, tidy, cancelChildren, throttled, retraction, transcripts,
 }
 
 func main() {

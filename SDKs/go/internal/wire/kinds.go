@@ -46,6 +46,7 @@ const (
 	FixInput      Kind = 46
 	CancelChild   Kind = 47
 	AwaitHandlers Kind = 48
+	Transcript    Kind = 49
 	Branch        Kind = 50
 	Timeout       Kind = 51
 	Shield        Kind = 52
@@ -61,6 +62,7 @@ const (
 	ServiceLog    Kind = 66
 	Queued        Kind = 67
 	Started       Kind = 68
+	CloseStream   Kind = 80
 	Ready         Kind = 100
 	Log           Kind = 101
 	Closed        Kind = 102
