@@ -37,7 +37,7 @@ public final class Main {
             builder.set(parts[0], parts.length == 2 ? parts[1] : true);
         }
         return builder.add(Support.DECLINED).add(Steps.ALL).add(Branches.ALL).add(Messages.ALL).add(Orders.ALL)
-                .add(Portable.ALL).add(Handlers.ALL)
+                .add(Portable.ALL).add(Handlers.ALL).add(Streams.ALL)
                 .replayAlways(System.getenv("FLOTILLA_CONFORMANCE_REPLAY_ALWAYS") != null).closeOnExit(false);
     }
 }

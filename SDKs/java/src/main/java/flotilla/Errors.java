@@ -304,7 +304,7 @@ final class Errors {
     }
 
     /** Returns the innermost frames of an exception and its causes. Messages are left out, since they can be long. */
-    private static String stack(Throwable error) {
+    static String stack(Throwable error) {
         var text = new StringBuilder();
         try {
             for (Throwable link : chain(error)) {

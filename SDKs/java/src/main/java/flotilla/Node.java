@@ -41,6 +41,11 @@ public final class Node extends Client {
             return set("http", address);
         }
 
+        /** Lets the pages of these sites, such as {@code https://shop.example}, use a {@link StreamToken}. */
+        public Builder allowOrigin(String... origins) {
+            return set("allow-origin", String.join(",", origins));
+        }
+
         /** Joins the fleet of the nodes that listen at these addresses. By default the node begins a new fleet. */
         public Builder join(String... addresses) {
             return set("join", String.join(",", addresses));

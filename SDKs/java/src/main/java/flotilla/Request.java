@@ -2,6 +2,7 @@ package flotilla;
 
 import java.util.Collections;
 import java.util.Iterator;
+import java.util.List;
 import java.util.Spliterator;
 import java.util.Spliterators;
 import java.util.concurrent.CancellationException;
@@ -150,6 +151,10 @@ final class Request {
 
     /** Returns the members of all pages, which are fetched as the stream is consumed. */
     static Stream<Json> pages(Host host, String target, String member, String cursor, String first) {
+        return pages(host, target, page -> page.get(member).elements(), cursor, first);
+    }
+
+    static Stream<Json> pages(Host host, String target, Function<Json, List<Json>> members, String cursor, String first) {
         Iterator<Json> elements = new Iterator<>() {
             private Iterator<Json> page = Collections.emptyIterator();
             private String next = first;
@@ -160,7 +165,7 @@ final class Request {
                 while (!page.hasNext() && hasMore) {
                     String position = next == null ? "" : "&" + cursor + "=" + Names.escape(next);
                     Json json = whole(await(new Request(host, "GET", target + position).json()));
-                    page = json.get(member).elements().iterator();
+                    page = members.apply(json).iterator();
                     // Only a stream has "ended". It continues while it has no next position yet.
                     hasMore = json.get("ended").isNull() ? !json.get("next").isNull() : !json.get("ended").isTrue();
                     if (!json.get("next").isNull()) next = json.get("next").asText();

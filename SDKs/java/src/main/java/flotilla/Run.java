@@ -177,15 +177,49 @@ public final class Run<O> {
                 .send(json -> host.values.result(json.get("value"), type));
     }
 
-    /** Returns the values that the run emits to a stream. Consuming them blocks, until the run has ended. */
+    /** Returns the values that the run emits to a stream. Consuming them blocks, until the run ends or closes it. */
     public <T> Stream<Recorded<T>> stream(String name, Class<T> type) {
         return stream(name, TypeRef.of(type), null);
     }
 
     /** Returns the values of a stream after a position, or from its beginning if that is null. */
     public <T> Stream<Recorded<T>> stream(String name, TypeRef<T> type, String after) {
-        String target = path() + "/stream?stream=" + Names.escape(name) + "&" + Request.WAIT;
-        return Request.pages(host, target, "events", "after", after).map(json -> recorded(json, type, "position"));
+        return Request.pages(host, streamTarget(name), "events", "after", after)
+                .map(json -> recorded(json, type, "position"));
+    }
+
+    /** Like {@link #stream(String, Class)}, with the source of each value, and with retractions. */
+    public <T> Stream<StreamChange<T>> streamChanges(String name, Class<T> type) {
+        return streamChanges(name, TypeRef.of(type), null);
+    }
+
+    /** Returns the changes of a stream after a position, or from its beginning if that is null. */
+    public <T> Stream<StreamChange<T>> streamChanges(String name, TypeRef<T> type, String after) {
+        return Request.pages(host, streamTarget(name), Run::changesIn, "after", after).map(json -> change(json, type));
+    }
+
+    private String streamTarget(String name) {
+        return path() + "/stream?stream=" + Names.escape(name) + "&" + Request.WAIT;
+    }
+
+    private static List<Json> changesIn(Json page) {
+        Stream<Json> retraction = Stream.of(page.get("retraction")).filter(json -> !json.isNull());
+        return Stream.concat(page.get("events").elements().stream(), retraction).toList();
+    }
+
+    private <T> StreamChange<T> change(Json json, TypeRef<T> type) {
+        String position = json.get("position").asText();
+        String step = json.get("step").asText();
+        String attemptId = json.get("attemptId").asText();
+        if (json.get("recordedAt").isNull()) return new StreamChange.Retraction<>(position, step, attemptId);
+        Recorded<T> event = recorded(json, type, "position");
+        return new StreamChange.Event<>(event.value(), position, event.recordedAt(), step, attemptId);
+    }
+
+    /** Lets a browser read this run's streams, for at most 24 hours. */
+    public CompletableFuture<StreamToken> streamToken(Duration lifetime) {
+        return to("POST", "/tokens").body(Json.object("expires", lifetime))
+                .send(json -> new StreamToken(json.get("path").asText(), Instant.parse(json.get("expiresAt").asText())));
     }
 
     /** Returns the values that were recorded under a key so far. Consuming the stream blocks while it fetches pages. */

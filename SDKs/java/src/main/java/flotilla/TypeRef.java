@@ -75,6 +75,10 @@ public class TypeRef<T> {
         return new TypeRef<>(new Generic(List.class, List.of(element)));
     }
 
+    TypeRef<List<T>> inList() {
+        return new TypeRef<>(new Generic(List.class, List.of(type)));
+    }
+
     /** Returns the type of a map. */
     public static <K, V> TypeRef<Map<K, V>> mapOf(Class<K> key, Class<V> value) {
         return new TypeRef<>(new Generic(Map.class, List.of(key, value)));

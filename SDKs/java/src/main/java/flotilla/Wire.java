@@ -46,6 +46,7 @@ final class Wire {
     static final int FIX_INPUT = 46;
     static final int CANCEL_CHILD = 47;
     static final int AWAIT_HANDLERS = 48;
+    static final int TRANSCRIPT = 49;
     static final int BRANCH = 50;
     static final int TIMEOUT = 51;
     static final int SHIELD = 52;
@@ -61,6 +62,7 @@ final class Wire {
     static final int SERVICE_LOG = 66;
     static final int QUEUED = 67;
     static final int STARTED = 68;
+    static final int CLOSE_STREAM = 80;
     static final int READY = 100;
     static final int LOG = 101;
     static final int CLOSED = 102;

@@ -92,7 +92,8 @@ final class Work {
         } catch (Throwable e) {
             Log.failure("the retry predicate of " + what + " failed, so the step is not retried", e);
         }
-        Frame failure = failure(host.errors.ofWork(error));
+        Json described = host.errors.ofWork(error);
+        Frame failure = failure(frame.kind == Wire.ATTEMPT ? described.with("stack", Errors.stack(error)) : described);
         if (isPermanent) return failure.flags(Wire.FLAG_PERMANENT);
         try {
             Duration delay = retry == null || retry.chosenDelay == null ? null : retry.chosenDelay.apply(error);

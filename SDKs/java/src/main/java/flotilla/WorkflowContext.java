@@ -66,6 +66,21 @@ public final class WorkflowContext extends RunContext {
         return execution.headersOfCaller();
     }
 
+    /** Ends a stream for its readers, while the run continues. A later {@code emit} opens it again. */
+    public void closeStream(String stream) {
+        call(new Frame(Wire.CLOSE_STREAM, stream));
+    }
+
+    /** Returns one of the run's transcripts, which is empty at first. */
+    public <T> Transcript<T> transcript(String name, Class<T> item) {
+        return transcript(name, TypeRef.of(item));
+    }
+
+    /** Returns a transcript whose items have a generic type. */
+    public <T> Transcript<T> transcript(String name, TypeRef<T> item) {
+        return new Transcript<>(this, name, item);
+    }
+
     /**
      * Returns whether the history is so long that the function should {@linkplain #continueAsNew continue as new}. A
      * replay sees it change at the same point, and a condition can wait for it.
