@@ -19,7 +19,7 @@ SOURCES = {
     "java": "SDKs/java/src/test/java/guides/*.java",
 }
 NAMES = "workflows steps timeouts messages children compensation changing-code testing queues schedules objects"
-NAMES += " handlers interceptors"
+NAMES += " handlers interceptors streams"
 GUIDES = [REPOSITORY / "docs/guides" / f"{name}.md" for name in NAMES.split()]
 README = REPOSITORY / "README.md"
 BLOCK = re.compile(r"^```(\w*)\n(.*?)\n```", re.DOTALL | re.MULTILINE)
