@@ -34,7 +34,7 @@ import Testing
             }
             try await context.emit("end")
         }
-        try await play([workflow]) { simulation in
+        try await play([workflow]) { (simulation) throws in
             #expect(
                 try await changes(simulation) == [
                     "start", "a model#0 1.1", "b model#0 1.1", "not model#0 1.1", "a model#0 1.4", "b model#0 1.4",
@@ -98,7 +98,7 @@ import Testing
             }
             try await quick
         }
-        try await play([workflow]) { simulation in
+        try await play([workflow]) { (simulation) throws in
             try await simulation.node(1).fork("run", from: "model", id: "fork")
             #expect(try await changes(simulation, of: "fork") == ["a model#0 1.0", "not model#0 1.0", "a model#0 1.2"])
         }
@@ -113,7 +113,7 @@ import Testing
             try await context.sleep(for: .seconds(30))
             try await context.continueAsNew(0)
         }
-        try await play([workflow]) { simulation in
+        try await play([workflow]) { (simulation) throws in
             #expect(try await changes(simulation) == ["turn 1"])
             #expect(try await check([workflow], simulation).isEmpty)
             try await deploy([workflow], simulation)
@@ -137,7 +137,7 @@ import Testing
                 throw Semantics.Declined()
             }
         }
-        try await play([workflow]) { simulation in
+        try await play([workflow]) { (simulation) throws in
             if crashes {
                 simulation.crash(1, dropUnsynced: true)
                 simulation.restart(1)
@@ -160,7 +160,7 @@ import Testing
             try? await model
             try await context.sleep(for: .seconds(600))
         }
-        try await play([workflow]) { simulation in
+        try await play([workflow]) { (simulation) throws in
             #expect(try await changes(simulation) == ["a model#0 1.0", "not model#0 1.0"])
             #expect(try await simulation.status() == .running)
         }
