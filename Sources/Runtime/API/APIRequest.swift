@@ -180,7 +180,9 @@ extension HTTPResponse {
     package static let done = HTTPResponse(status: 204)
 
     package func with(_ header: String, _ value: String) -> HTTPResponse {
-        HTTPResponse(status: status, headers: headers + [(header, value)], body: body)
+        var response = self
+        response.headers.append((header, value))
+        return response
     }
 
     /// The same response with the `Location` of a resource.
