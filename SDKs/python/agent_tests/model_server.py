@@ -6,6 +6,7 @@ A script has rounds that `;` separates. A round names the tools to call at once.
 import contextlib
 import json
 import re
+import socket
 import uuid
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
@@ -23,6 +24,8 @@ class ModelServer(ThreadingHTTPServer):
         self.failures: list[tuple[int, dict[str, str]]] = []
         #: The next streamed answer stops after its first word, until the client goes away.
         self.stalls = False
+        #: The connection of that answer.
+        self.stalled: socket.socket | None = None
 
 
 def _text(content: Any) -> str:
@@ -112,10 +115,13 @@ class _Handler(BaseHTTPRequestHandler):
             chunk = head | more | {"object": "chat.completion.chunk", "choices": [choice]}
             self.wfile.write(f"data: {json.dumps(chunk)}\n\n".encode())
 
-        self._begin(200, "text/event-stream", {})
+        stalls = self.server.stalls and "content" in reply
+        if stalls:
+            self.server.stalls, self.server.stalled = False, self.connection
+        # The length lets the client tell a lost connection from the end of the answer.
+        self._begin(200, "text/event-stream", {"Content-Length": "1000000"} if stalls else {})
         send({"index": 0, "delta": {"role": "assistant"} | ({} if "content" in reply else reply)})
         for word in re.findall(r"\S+\s*", reply.get("content", "")):
-            stalls, self.server.stalls = self.server.stalls, False
             send({"index": 0, "delta": {"content": word}})
             if stalls:
                 self.rfile.read()

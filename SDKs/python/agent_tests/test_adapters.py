@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import socket
 import threading
 from pathlib import Path
 from typing import Any
@@ -9,9 +10,10 @@ from typing import Any
 import pytest
 
 import flotilla
-from flotilla.agents import ApprovalRequest, Text, ToolCall, ToolResult, answer
+from flotilla.agents import ApprovalRequest, Text, ToolCall, ToolResult, answer, events
 from model_server import ModelServer
 from shops import SHOPS, events_of, result_of, started
+from transcript_recipes import RECIPES
 
 pytestmark = pytest.mark.flotilla
 
@@ -145,3 +147,44 @@ async def test_the_code_of_a_guide_runs(name: str, capsys: pytest.CaptureFixture
     async with asyncio.timeout(60):
         await names["main"]()
     assert "Done: refunded A1" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("name", RECIPES)
+async def test_the_transcript_of_a_guide_gives_the_model_each_message_once(name: str, server: ModelServer) -> None:
+    async def lookup(order: str) -> str:
+        """Finds an order."""
+        return "found"
+
+    recipe, messages = RECIPES[name](lookup), flotilla.Transcript("messages")
+
+    @flotilla.workflow(strict=True)
+    async def chat(turn: int) -> None:
+        await messages.append(*await recipe.turn(recipe.restore(await messages.read()), f"lookup {turn}"))
+        # The wait makes a replay repeat the append.
+        await flotilla.sleep(0.001)
+        if turn < 2:
+            await flotilla.continue_as_new(turn + 1)
+
+    async with flotilla.Node([chat], memory=True, replay_always=True) as node:
+        await (await node.start(chat, 0)).result(timeout=30)
+    sent = [each["messages"] for each in server.requests]
+    assert sent == [sent[-1][:count] for count in (1, 3, 5, 7, 9, 11)]
+    expected = [text for turn in range(3) for text in (f"lookup {turn}", None, "found", "Done: found")]
+    assert [each.get("content") for each in sent[-1]] == expected[:-1]
+
+
+@pytest.mark.parametrize("fault", ["crash", "lost connection"])
+async def test_the_text_of_an_interrupted_answer_is_retracted(shop: Any, fault: str, server: ModelServer) -> None:
+    server.stalls = True
+    async with started(shop(), "hello") as run:
+        await events_of(run, Text, 1)
+        if fault == "crash":
+            await run._session.crash(1)
+            await run._session.restart(1)
+        else:
+            server.stalled.shutdown(socket.SHUT_RDWR)
+        assert await run.result(timeout=30) == "Done: "
+        first, retraction, second = [each async for each in run.stream(events, retractions=True)]
+    assert isinstance(retraction, flotilla.Retraction)
+    assert first.attempt_id == retraction.attempt_id != second.attempt_id
+    assert first.value == second.value == Text("Done: ")
