@@ -2,12 +2,17 @@
 
 import os
 import re
+import sys
 import threading
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from model_server import ModelServer
+
+# The SDK's tests have the driver for Chromium.
+sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 os.environ.update(OPENAI_AGENTS_DISABLE_TRACING="1", OTEL_SDK_DISABLED="true", PYDANTIC_AI_NO_BANNER="1")
 os.environ.update({f"{prefix}_TRACING{end}": "false" for prefix in ("LANGSMITH", "LANGCHAIN") for end in ("", "_V2")})

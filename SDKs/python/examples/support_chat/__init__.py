@@ -1,0 +1,1 @@
+"""A support chat whose conversations survive a crash."""
