@@ -51,7 +51,9 @@ final class Work {
             return true;
         } catch (OutOfMemoryError e) {
             host.link.arrive();
-            answer(failure(Json.object("code", "overloaded", "message", "cannot start a thread: " + e.getMessage())));
+            // A SQL step that may have committed must not fail, so its run goes to another process.
+            if (isSettling) host.link.end(e);
+            else answer(failure(Json.object("code", "overloaded", "message", "cannot start a thread: " + e.getMessage())));
             return false;
         }
     }
