@@ -40,13 +40,14 @@ struct RouteTableTests {
             "/v1/workflow", "/v1/awakeables", "/v1/schedules", "/v1/objects", "/v1/bulk/workflows", "/v1/bulk-",
         ]
         let missing = routes.filter { paths.contains(where: $0.path.hasPrefix) && Requests.byName[$0.name] == nil }
-        #expect(missing.map(\.name) == [])
+        // That one is for browsers.
+        #expect(missing.map(\.name) == ["followStreamWithToken"])
     }
 
     /// Who may, by what a request is for.
     private func allowed(_ rule: Route) -> Set<CertificateRole?> {
         let open = ["/dashboard/", "/health", "/openapi.json", "/v1/awakeables/", "/v1/bodies/", "/v1/tasks/"]
-        if rule.path == "/" || open.contains(where: rule.path.hasPrefix) {
+        if rule.path == "/" || rule.name == "followStreamWithToken" || open.contains(where: rule.path.hasPrefix) {
             return Set(CertificateRole.allCases.map(Optional.some) + [nil])
         }
         if rule.path.hasPrefix("/v1/tokens") || rule.method == "PUT" && rule.path == "/v1/services" { return [.admin] }
@@ -62,7 +63,7 @@ struct RouteTableTests {
         let isWriting =
             rule.method == "POST"
             && (rule.path == "/v1/workflows" || rule.path == "/v1/graphs" || rule.path.hasPrefix("/v1/objects/")
-                || ["/signals/", "/updates/", "/queries/"].contains { rule.path.contains($0) })
+                || ["/signals/", "/updates/", "/queries/", "/{id}/tokens"].contains { rule.path.contains($0) })
         return isWriting ? [.writer, .operator, .admin] : [.operator, .admin]
     }
 
@@ -155,7 +156,8 @@ struct RouteTableTests {
             }
             taken.insert(route.name)
         }
-        #expect(addressed == ["signalRun", "updateRun", "queryRun"] && taken == ["startRun", "forkRun", "runGraph"])
+        #expect(addressed == ["signalRun", "updateRun", "queryRun", "createStreamToken"])
+        #expect(taken == ["startRun", "forkRun", "runGraph"])
     }
 
     @Test("an empty parameter counts as missing, but never widens a change of many things")
