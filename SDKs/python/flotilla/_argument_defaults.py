@@ -31,17 +31,39 @@ def _texts(value: object) -> Iterator[str | bytes]:
             yield from _texts(list(part))
 
 
+def _parse(definition: Callable[..., Any]) -> ast.AST:
+    source = inspect.getsource(definition)
+    return ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
+
+
+def _literals(tree: ast.AST) -> Iterator[object]:
+    for each in ast.walk(tree):
+        if isinstance(each, ast.Constant):
+            yield each.value
+        elif isinstance(each, ast.keyword):
+            yield each.arg
+
+
+def _literals_of_classes(value: object) -> Iterator[object]:
+    """Yields the literals in the defaults of the fields of a value and its parts."""
+    for kind in {base for _, part in walk(value) for base in type(part).__mro__}:
+        if kind.__module__.partition(".")[0] not in ("builtins", "pydantic"):
+            with contextlib.suppress(OSError, TypeError):
+                for each in ast.walk(_parse(kind)):
+                    if isinstance(each, ast.AnnAssign) and each.value:
+                        yield from _literals(each.value)
+
+
 def _is_built_in_place(function: Callable[..., Any], parameter: inspect.Parameter) -> bool:
     """Tells `log=[]` from `log=log`, which only the source shows. Raises if there is none."""
-    source = inspect.getsource(function)
-    tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
-    args = next(each for each in ast.walk(tree) if isinstance(each, ast.arguments))
+    args = next(each for each in ast.walk(_parse(function)) if isinstance(each, ast.arguments))
     positional = zip(reversed(args.posonlyargs + args.args), reversed(args.defaults), strict=False)
     pairs = [*positional, *zip(args.kwonlyargs, args.kw_defaults, strict=True)]
     written = next(default for each, default in pairs if default and each.arg == parameter.name)
     if isinstance(parameter.default, str | bytes):
         return isinstance(written, ast.Constant)
-    if set(_texts(parameter.default)) - {each.value for each in ast.walk(written) if isinstance(each, ast.Constant)}:
+    unwritten = set(_texts(parameter.default)).difference(_literals(written))
+    if unwritten and unwritten.difference(_literals_of_classes(parameter.default)):
         return False
     if isinstance(written, ast.Call):
         return ast.unparse(written.func).rpartition(".")[2] == type(parameter.default).__name__

@@ -246,3 +246,33 @@ def test_a_blocking_signal_needs_no_value():
     with flotilla.BlockingNode([waiter := flotilla.workflow(held)], memory=True) as node:
         (run := node.start(waiter, 1)).signal(go)
         assert run.result() == 1
+
+
+TOKEN = "secret"
+
+
+@dataclasses.dataclass(frozen=True)
+class Price:
+    cents: int
+    currency: str = "EUR"
+
+
+@dataclasses.dataclass(frozen=True)
+class Login(Price):
+    token: str = TOKEN
+
+
+class Fee(pydantic.BaseModel):
+    cents: int
+    currency: str = pydantic.Field(default="EUR")
+
+
+async def test_keyword_names_and_literal_defaults_of_classes_are_recorded(tmp_path) -> None:
+    def deploy(n: int):
+        async def f(a: str, b=dict(k=n), c: Price = Price(n), d: Fee = Fee(cents=n), e: Login = Login(n)):  # noqa: B006, B008
+            await go.receive()
+            return [b["k"], c.cents, d.cents, e.cents]
+
+        return f
+
+    assert await after_deploy(deploy(1), deploy(2), "a", tmp_path) == [1, 1, 1, 2]
