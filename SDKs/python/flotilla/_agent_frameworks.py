@@ -1,10 +1,13 @@
 """Recognizes agent frameworks on the stack. These rules hold without an adapter too."""
 
+import dis
 import sys
+import traceback
 import types
 
 _LOOPS = ("agents.run_internal.", "pydantic_ai.", "langgraph.", "langchain_core.", "flotilla.agents.")
 _TOOL_MAKERS = ("agents.tool.", "pydantic_ai.", "langgraph.", "langchain_core.")
+_CATCHERS = (*_LOOPS, "agents.tool.", "agents.mcp.", "langchain.")
 
 
 def _is_in(frame: types.FrameType, packages: tuple[str, ...]) -> bool:
@@ -19,6 +22,22 @@ def is_calling(outermost: types.CodeType) -> bool:
             return True
         frame = frame.f_back
     return False
+
+
+def has_got(problem: BaseException) -> bool:
+    """Whether an exception has passed into a framework, and has not come out to the running code."""
+    if problem.__traceback__ is None:
+        return False
+    catcher = problem.__traceback__.tb_frame
+    frame: types.FrameType | None = sys._getframe(1)
+    while frame is not None and not _is_in(frame, _LOOPS):
+        if frame is catcher:
+            return False
+        frame = frame.f_back
+    # A catcher that has ended with `raise Other` has passed it on, which its traceback does not show.
+    operation, argument = catcher.f_code.co_code[catcher.f_lasti : catcher.f_lasti + 2]
+    is_wrapped = dis.opname[operation] == "RAISE_VARARGS" and argument > 0
+    return is_wrapped or any(_is_in(each, _CATCHERS) for each, _ in traceback.walk_tb(problem.__traceback__))
 
 
 def asks_if_async(frame: types.FrameType) -> bool:

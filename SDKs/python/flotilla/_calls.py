@@ -27,6 +27,8 @@ class Call(asyncio.Future[None]):
     is_cancellable = True
     #: The call ends only after the running handlers, so it cannot wake them.
     awaits_handlers = False
+    #: The call waits without a limit for something that may never happen.
+    may_be_endless = False
     #: The name that the call was made with.
     label = ""
     #: Checks messages before the call receives them.
@@ -102,6 +104,8 @@ class Call(asyncio.Future[None]):
         if self.traceback is None and self.number in self.execution.invocations:
             self._check_class(cause)
         _failures.set_origin(error, self.number)
+        if self.flags & frames.HEARD:
+            self.execution.note_cancellation(self.branch, error)
         if self.traceback:
             _failures.add_note(error, f"\nThe step's last attempt:\n{self.traceback}")
         return error
@@ -132,13 +136,26 @@ class Call(asyncio.Future[None]):
 class Timer(asyncio.TimerHandle):
     """A durable `call_later`."""
 
-    __slots__ = ("branch", "execution", "number", "sleeper")
+    __slots__ = ("branch", "execution", "is_of_cleanup", "number", "sleeper")
 
     execution: "Execution"
     number: int
     branch: Branch | None
     #: The future that `asyncio.sleep` waits for, if this is its timer.
     sleeper: asyncio.Future[Any] | None
+    #: Cleanup has set this timeout.
+    is_of_cleanup: bool
+
+    @property
+    def is_timeout(self) -> bool:
+        """Whether this belongs to `asyncio.timeout`, to `wait_for` of Python 3.11 or to a scope of anyio."""
+        name = getattr(getattr(self, "_callback", None), "__qualname__", "")
+        return name in ("Timeout._on_timeout", "_release_waiter", "CancelScope._timeout")
+
+    def expire(self) -> None:
+        if self.sleeper is None:
+            self.execution.last_expired = self.number
+        self._run()
 
     @property
     def may_wake_task(self) -> bool:
@@ -152,9 +169,8 @@ class Timer(asyncio.TimerHandle):
         if self.sleeper is not None and self.branch is not None and flags & frames.HEARD:
             self.branch.has_heard = True
         if kind == frames.VALUE:
-            if self.sleeper is None:
-                self.execution.last_expired = self.number
-            self._run()
+            if not (self.execution.has_heard and self.execution.delays(self)):
+                self.expire()
             return
         error = _failures.from_payload(payload)
         if self.sleeper is None:
@@ -165,4 +181,6 @@ class Timer(asyncio.TimerHandle):
             self.sleeper.cancel()
         else:
             _failures.set_origin(error, self.number)
+            if self.branch is not None and flags & frames.HEARD:
+                self.execution.note_cancellation(self.branch, error)
             self.sleeper.set_exception(error)

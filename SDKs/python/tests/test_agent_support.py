@@ -62,3 +62,45 @@ async def test_each_attempt_emits_its_summary_and_a_broken_one_is_logged(caplog:
         assert [event.value async for event in run.stream("flotilla.summary")][-2:] == ["kettle", "x" * 200]
     assert len(summarized) == 2
     assert "the summary of step echo has failed" in caplog.text
+
+
+FRAMEWORK = """
+async def run(*tools):
+    for tool in tools:
+        try:
+            await tool()
+        except Exception:
+            pass
+"""
+
+
+@pytest.mark.parametrize("wait", [lambda: asyncio.sleep(99), lambda: asyncio.gather(flotilla.Signal("go").receive())])
+@pytest.mark.parametrize("handling", ["drop", "raise", "wrap"])
+async def test_a_cancellation_is_repeated_only_if_a_framework_has_got_it(simulate, handling, wait) -> None:
+    exec(FRAMEWORK, framework := {"__name__": "langgraph.pregel"})
+    effects = []
+
+    @flotilla.step
+    async def release() -> None:
+        effects.append(1)
+
+    async def tool() -> None:
+        try:
+            await wait()
+        except flotilla.RunCancelled as error:
+            if handling == "raise":
+                raise
+            if handling == "wrap":
+                raise OSError from error
+        await release()
+
+    @flotilla.workflow
+    async def agent() -> None:
+        await framework["run"](tool, release)
+
+    async with simulate([agent], nodes=1) as sim:
+        run = await sim.start(agent)
+        await sim.advance(1)
+        await run.cancel()
+        await sim.advance(5)
+    assert len(effects) == (2 if handling == "drop" else 0)
