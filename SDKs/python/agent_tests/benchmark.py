@@ -54,8 +54,8 @@ async def measure(framework: str, data: str, turns: int, samples: int, is_full: 
     async def chat(done: int) -> None:
         await flotilla.emit(done)
         question = await questions.receive()
-        history = recipe.restore(await messages.read()) if is_full or done >= turns else []
-        await messages.append(*await recipe.turn(history, question))
+        history = await messages.read() if is_full or done >= turns else []
+        await recipe(messages, history, question)
         await flotilla.continue_as_new(done + 1)
 
     outside = contextvars.copy_context()

@@ -22,6 +22,8 @@ class ModelServer(ThreadingHTTPServer):
         self.requests: list[dict[str, Any]] = []
         #: The statuses and headers of the next responses.
         self.failures: list[tuple[int, dict[str, str]]] = []
+        #: The number of streams that end cleanly, but without a finish reason.
+        self.unfinished = 0
         #: The next streamed answer stops after its first word, until the client goes away.
         self.stalls = False
         #: The connection of that answer.
@@ -126,5 +128,8 @@ class _Handler(BaseHTTPRequestHandler):
             if stalls:
                 self.rfile.read()
                 return
+        if self.server.unfinished:
+            self.server.unfinished -= 1
+            return
         send(end | {"delta": {}}, **usage)
         self.wfile.write(b"data: [DONE]\n\n")

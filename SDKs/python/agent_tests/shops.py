@@ -86,6 +86,28 @@ async def result_of(ask: Ask, script: str = "") -> Any:
         return await run.result(timeout=30)
 
 
+async def replayed_in_reverse(ask: Ask, *scripts: str) -> Any:
+    """Returns the results by script of a replay whose loop has another order, as that of a set may."""
+    order = list(scripts)
+
+    @flotilla.workflow
+    async def loop() -> Any:
+        results = {script: await ask(script) for script in order}
+        await flotilla.agents.approval("end")
+        return results
+
+    async with asyncio.timeout(30), flotilla.Node([loop], memory=True) as node:
+        run = await node.start(loop)
+        async for event in run.stream(flotilla.agents.events):
+            if isinstance(request := event.value, flotilla.agents.ApprovalRequest):
+                if request.name == "end":
+                    await run.pause()
+                    order.reverse()
+                    await run.resume()
+                await flotilla.agents.answer(run, request.id, request.arguments != "denied")
+        return await run.result()
+
+
 async def refusal_of(ask: Ask, script: str = "") -> str:
     async with started(ask, script, replays=False) as run:
         while (facts := await run.describe())["status"] != "paused":

@@ -8,11 +8,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from langchain_openai import ChatOpenAI
+from pydantic_ai import Agent
+from pydantic_ai.models.openai import OpenAIChatModel
 
 import flotilla
 from flotilla.agents import ApprovalRequest, Text, ToolCall, ToolResult, answer, events
+from flotilla.langgraph import model
+from flotilla.pydantic_ai import Durability
 from model_server import ModelServer
-from shops import SHOPS, events_of, result_of, started
+from shops import SHOPS, events_of, replayed_in_reverse, result_of, started
 from transcript_recipes import RECIPES
 
 pytestmark = pytest.mark.flotilla
@@ -150,16 +155,20 @@ async def test_the_code_of_a_guide_runs(name: str, capsys: pytest.CaptureFixture
 
 
 @pytest.mark.parametrize("name", RECIPES)
-async def test_the_transcript_of_a_guide_gives_the_model_each_message_once(name: str, server: ModelServer) -> None:
+async def test_the_transcript_of_a_guide_gives_the_model_each_message_once(
+    name: str, server: ModelServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def lookup(order: str) -> str:
         """Finds an order."""
         return "found"
 
     recipe, messages = RECIPES[name](lookup), flotilla.Transcript("messages")
+    # A recipe that rewrote the transcript would record all of it in each turn.
+    monkeypatch.delattr(flotilla.Transcript, "clear")
 
     @flotilla.workflow(strict=True)
     async def chat(turn: int) -> None:
-        await messages.append(*await recipe.turn(recipe.restore(await messages.read()), f"lookup {turn}"))
+        await recipe(messages, await messages.read(), f"lookup {turn}")
         # The wait makes a replay repeat the append.
         await flotilla.sleep(0.001)
         if turn < 2:
@@ -188,3 +197,59 @@ async def test_the_text_of_an_interrupted_answer_is_retracted(shop: Any, fault: 
     assert isinstance(retraction, flotilla.Retraction)
     assert first.attempt_id == retraction.attempt_id != second.attempt_id
     assert first.value == second.value == Text("Done: ")
+
+
+@pytest.mark.parametrize("name", RECIPES)
+async def test_the_transcript_of_a_guide_keeps_a_turn_that_shortens_the_history(name: str) -> None:
+    def lookup() -> None:
+        """Finds an order."""
+
+    recipe, messages = RECIPES[name](lookup, shortens=True), flotilla.Transcript("messages")
+
+    async def chat(script: str) -> str:
+        for question in "first", "second", script:
+            await recipe(messages, await messages.read(), question)
+        return str(script in str(await messages.read()))
+
+    assert await result_of(chat, "transfer_to_next please") == "True"
+
+
+async def test_a_replay_in_another_order_gives_each_question_its_answer(shop: Any, server: ModelServer) -> None:
+    async def lookup() -> str:
+        return "found"
+
+    assert await replayed_in_reverse(shop(lookup), "lookup", "hello") == {"lookup": "Done: found", "hello": "Done: "}
+    assert len(server.requests) == 3
+
+
+async def test_a_provider_need_not_send_a_finish_reason(shop: Any, server: ModelServer) -> None:
+    server.unfinished = 1
+    assert (await result_of(shop(), "hello"), len(server.requests)) == ("Done: ", 1)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_stream_without_a_required_finish_reason_is_retried(
+    name: str, server: ModelServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if name == "openai-agents":
+        monkeypatch.setattr("agents.models.chatcmpl_helpers.ChatCmplHelpers.is_openai", lambda client: True)
+        ask = SHOPS[name]()
+    elif name == "langgraph":
+        ask = (model(ChatOpenAI(model="mock", require_finish_signal=True)) | (lambda each: each.content)).ainvoke
+    else:
+        chat = OpenAIChatModel("mock", profile={"openai_chat_streaming_requires_finish_reason": True})
+        agent = Agent(chat, name="shop", capabilities=[Durability()])
+
+        async def ask(script: str) -> str:
+            return (await agent.run(script)).output
+
+    server.unfinished = 1
+    assert (await result_of(ask, "hello"), len(server.requests)) == ("Done: ", 2)
+
+
+async def test_the_agent_of_the_readme_runs() -> None:
+    text = (Path(__file__).parents[3] / "README.md").read_text()
+    names: dict[str, Any] = {"__name__": __name__}
+    exec(re.findall(r"```python\n(.*?)```", text, re.DOTALL)[1], names)
+    async with flotilla.Node([names["support"]], memory=True) as node:
+        assert await (await node.start(names["support"], "hello")).result(timeout=30) == "Done: "

@@ -1,15 +1,17 @@
 """The shared module."""
 
+import asyncio
 import dataclasses
 from datetime import date
 from typing import Any
 
 import pytest
+from pydantic import BaseModel
 
 import flotilla
 from flotilla.agents import Text, answer, approval, events, is_transient, retry_after, text_writer
 from flotilla.agents._calls import Options, record
-from shops import events_of, result_of, started
+from shops import events_of, replayed_in_reverse, result_of, started
 
 pytestmark = pytest.mark.flotilla
 
@@ -77,19 +79,21 @@ class Booking:
     note: Any = None
 
 
-async def test_a_failed_call_keeps_its_changes_and_its_class() -> None:
+@pytest.mark.parametrize("size", [1, 100_000])
+async def test_a_failed_call_keeps_its_changes_and_its_class(size: int) -> None:
     async def book(_: str) -> Any:
         booking = Booking(days := [], object())
 
         async def body() -> None:
             booking.days.append(date(2030, 1, 2))
+            booking.note = "x" * size
             raise TypeError("late")
 
         with pytest.raises(TypeError, match="late"):
             await record("book", body, Options(), context=booking)
-        return days[0].year
+        return [days[0].year, len(booking.note)]
 
-    assert await result_of(book) == 2030
+    assert await result_of(book) == [2030, size]
 
 
 async def test_a_change_that_a_replay_cannot_restore_is_refused() -> None:
@@ -100,3 +104,79 @@ async def test_a_change_that_a_replay_cannot_restore_is_refused() -> None:
 
     with pytest.raises(flotilla.RunFailed, match="annotate that field"):
         await result_of(lambda _: record("book", body, Options(), context=booking))
+
+
+class Line(BaseModel):
+    count: int
+
+
+@dataclasses.dataclass
+class Cart:
+    lines: list[Line]
+
+
+@dataclasses.dataclass
+class Customer:
+    cart: Cart
+    notes: list[str]
+
+
+async def test_an_alias_follows_an_object_that_is_changed_moved_or_replaced() -> None:
+    async def shop(_: str) -> Any:
+        customer = Customer(cart := Cart([first := Line(count=1), second := Line(count=2)]), notes := ["old"])
+
+        async def body() -> None:
+            del customer.cart.lines[0]
+            customer.cart.lines[0].count += 5
+            customer.notes = ["new"]
+
+        await record("edit", body, Options(), context=customer)
+        return [len(cart.lines), first.count, second.count, *notes, *customer.notes]
+
+    assert await result_of(shop) == [1, 1, 7, "old", "new"]
+
+
+@pytest.mark.parametrize("writer", ["slow", "fast"])
+async def test_a_crash_among_parallel_calls_is_refused_only_if_a_change_may_repeat(writer: str) -> None:
+    began, crashed = asyncio.Event(), asyncio.Event()
+
+    async def both(_: str) -> Any:
+        items: list[str] = []
+
+        async def slow() -> None:
+            await fast_began.wait()
+            items.extend({"slow"} & {writer})
+            began.set()
+            await crashed.wait()
+
+        async def fast() -> None:
+            fast_began.set()
+            await began.wait()
+            items.extend({"fast"} & {writer})
+
+        task = asyncio.create_task(record("slow", slow, Options(), context=items))
+        await record("fast", fast, Options(), context=items)
+        await events.emit(Text("recorded"))
+        await task
+        return items
+
+    fast_began = asyncio.Event()
+    async with started(both) as run:
+        await events_of(run, Text, 1)
+        await run._session.crash(1)
+        crashed.set()
+        await run._session.restart(1)
+        if writer == "fast":
+            assert await run.result(timeout=30) == ["fast"]
+        else:
+            with pytest.raises(flotilla.RunFailed, match="twice"):
+                await run.result(timeout=30)
+
+
+async def test_a_replay_in_another_order_gives_each_approval_its_answer(caplog: pytest.LogCaptureFixture) -> None:
+    async def ask(order: str) -> bool:
+        return bool(await approval("refund", order))
+
+    assert await replayed_in_reverse(ask, "denied", "granted") == {"denied": False, "granted": True}
+    # The engine warns of the other order.
+    caplog.clear()

@@ -12,6 +12,7 @@ from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.config import get_stream_writer
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode, ToolRuntime, tools_condition
+from langgraph.runtime import get_runtime
 from langgraph.store.memory import InMemoryStore
 from langgraph.types import Command, RetryPolicy, interrupt
 from pydantic import BaseModel
@@ -20,7 +21,7 @@ import flotilla
 from flotilla.agents import ToolCall
 from flotilla.langgraph import checkpointer, model, tool
 from model_server import ModelServer
-from shops import echo, events_of, refusal_of, result_of, started
+from shops import echo, events_of, refusal_of, replayed_in_reverse, result_of, started
 
 pytestmark = pytest.mark.flotilla
 THREAD = {"configurable": {"thread_id": "1"}}
@@ -164,3 +165,81 @@ async def test_what_a_replay_would_repeat_is_refused(server: ModelServer) -> Non
         await result_of(output(create_agent(chat(), [tool(confirm)])), "confirm")
     with pytest.raises(flotilla.WrongState, match="needs approval"):
         await tool(confirm, needs_approval=True).ainvoke({})
+
+
+@pytest.fixture
+def pay() -> Any:
+    payments = []
+
+    @tool
+    async def pay(order: str) -> str:
+        """Pays."""
+        payments.append(order)
+        return f"{order}:{len(payments)}"
+
+    return pay
+
+
+async def result_of_node(body: Any) -> Any:
+    """Runs a graph of one node, and answers its interrupts with their numbers."""
+
+    async def node(state: Any) -> Any:
+        return {"result": await body()}
+
+    builder = StateGraph(dict).add_node(node, retry_policy=RetryPolicy(retry_on=ValueError))
+    graph = builder.add_edge(START, "node").compile(checkpointer())
+
+    async def ask(_: str) -> Any:
+        state, count = await graph.ainvoke({}, THREAD), 0
+        while "__interrupt__" in state:
+            state = await graph.ainvoke(Command(resume=str(count := count + 1)), THREAD)
+        return state["result"]
+
+    return await result_of(ask)
+
+
+async def test_a_resumed_node_makes_each_direct_call_once(pay: Any) -> None:
+    @tool(inline=True)
+    async def checked(order: str) -> str:
+        """Pays and asks."""
+        return f"{await pay.ainvoke({'order': order})} {confirm()}"
+
+    async def body() -> Any:
+        return [await each.ainvoke({"order": "A"}) for each in (pay, checked, checked, pay)]
+
+    assert await result_of_node(body) == ["A:1", "A:2 1", "A:3 2", "A:4"]
+
+
+async def test_a_resumed_node_keeps_the_answer_of_a_fallback(pay: Any, server: ModelServer) -> None:
+    bound, server.failures = chat().bind_tools([pay]).with_fallbacks([chat("spare").bind_tools([pay])]), [(404, {})]
+
+    async def body() -> Any:
+        return [(await pay.ainvoke((await bound.ainvoke("pay")).tool_calls[0])).content, confirm()]
+
+    assert (await result_of_node(body), len(server.requests)) == (["A1:1", "1"], 2)
+
+
+async def test_a_retried_node_asks_again_only_after_its_last_tool(pay: Any, server: ModelServer) -> None:
+    bound = chat().bind_tools([pay])
+
+    async def body() -> Any:
+        paid = await pay.ainvoke((await bound.ainvoke("pay")).tool_calls[0])
+        await bound.ainvoke("report")
+        if get_runtime().execution_info.node_attempt == 1:
+            raise ValueError
+        return paid.content
+
+    assert await result_of_node(body) == "A1:1"
+    assert [each["messages"][0]["content"] for each in server.requests] == ["pay", "report", "report"]
+
+
+async def test_a_node_may_reuse_the_id_of_a_call(pay: Any) -> None:
+    async def body() -> Any:
+        call = {"type": "tool_call", "id": "0", "name": "pay", "args": {"order": "A"}}
+        return [(await pay.ainvoke(call)).content for _ in range(2)]
+
+    assert await result_of_node(body) == ["A:1", "A:2"]
+
+
+async def test_a_replay_in_another_order_gives_each_call_its_result(pay: Any) -> None:
+    assert await replayed_in_reverse(pay.ainvoke, "A", "B") == {"A": "A:1", "B": "B:2"}

@@ -1,11 +1,11 @@
 """Durable graphs of LangGraph. The graph is workflow code, and model requests and tool calls are steps."""
 
-import asyncio
 import base64
 import dataclasses
 import functools
 import uuid
 from collections.abc import Callable
+from copy import deepcopy
 from typing import Any, TypeVar, overload
 
 from langchain_core import tools
@@ -26,7 +26,8 @@ from ._execution import in_workflow, required
 from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, _langgraph_hooks, approval, text_writer
 from .agents._calls import Options, call_tool, record, refuse
-from .agents._replay import local
+from .agents._langgraph_nodes import RUNTIME, once
+from .agents._replay import digest
 from .agents._retries import for_model
 from .errors import Rejected, Unencodable, WrongState
 
@@ -34,7 +35,7 @@ __all__ = ["checkpointer", "model", "tool"]
 
 M = TypeVar("M", bound=BaseChatModel)
 
-_RUNTIME = "__pregel_runtime"
+_INPUTS = ("human", "user", "tool")
 _SERIALIZER = JsonPlusSerializer()
 
 _langgraph_hooks.install()
@@ -62,7 +63,7 @@ def _detach(config: Any) -> Any:
     detached["configurable"] = {
         name: item
         for name, item in detached["configurable"].items()
-        if name == _RUNTIME or not name.startswith(("__pregel", "checkpoint_"))
+        if name == RUNTIME or not name.startswith(("__pregel", "checkpoint_"))
     }
     var_child_runnable_config.set(detached)
     return detached
@@ -86,6 +87,13 @@ class _Tokens(AsyncCallbackHandler):
         return output
 
     tap_output_aiter = tap_output_iter
+
+
+def _content(message: Any) -> object:
+    """Leaves out the IDs that LangChain draws for content blocks."""
+    if isinstance(message.content, str):
+        return message.content
+    return [block | {"id": None} if isinstance(block, dict) else block for block in message.content]
 
 
 def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
@@ -113,7 +121,10 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
             answers = [message_to_dict(each.message) for each in result.generations]
             return to_jsonable_python({"messages": answers, "details": result.llm_output})
 
-        recorded = await record("model", request, options)
+        identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])
+        recorded = await once(ensure_config(), "model", identity, lambda _: record("model", request, options, identity))
+        # The node may change its answer, and then run again.
+        recorded = deepcopy(recorded)
         generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]
         return ChatResult(generations=generations, llm_output=recorded["details"])
 
@@ -197,29 +208,22 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         config = ensure_config(kwargs.get("config"))
         shown = self._filter_injected_args(tool_input) if isinstance(tool_input, dict) else tool_input
         call = ToolCall(kwargs.get("tool_call_id") or "", self.name, to_jsonable_python(shown, fallback=_class_name))
-        # LangGraph runs a whole node again after an interrupt or for a retry, also its running and finished calls.
-        task = config["configurable"].get("checkpoint_ns")
-        tasks: dict[str, Any] = local((task, repr(call)), dict) if task and call.call_id else {}
-
-        def once(key: str, start: Callable[[], Any], repeats_failure: bool = True) -> Any:
-            known = tasks.get(key)
-            if known is None or (repeats_failure and known.done() and (known.cancelled() or known.exception())):
-                tasks[key] = asyncio.create_task(start())
-            return tasks[key]
-
+        identity = digest(call)
         ask = functools.partial(approval, call.name, call.arguments, call_id=call.call_id, timeout=timeout)
-        if needs_approval and not (answer := await once("answer", ask)):
+        if needs_approval and not (answer := await once(config, "approval", identity, lambda _: ask())):
             if not call.call_id:
                 raise Rejected(answer.reason)
             return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
-        return await once("result", lambda: _call(call, execute, tool_input, config, options), not options.at_most_once)
+        start = functools.partial(_call, call, execute, tool_input, options)
+        outcome = await once(config, "tool", identity, start, not options.at_most_once)
+        return outcome if options.inline else _load(deepcopy(outcome))
 
     return _extended(inner, "tool", run, ainvoke, arun)
 
 
-async def _call(call: ToolCall, execute: Callable[..., Any], input: Any, config: Any, options: Options) -> Any:
+async def _call(call: ToolCall, execute: Callable[..., Any], input: Any, options: Options, config: Any) -> Any:
     if options.inline:
-        return await call_tool(call, lambda: execute(input), options, _shown, waits=(GraphBubbleUp,))
+        return await call_tool(call, lambda: execute(input, config=config), options, _shown, waits=(GraphBubbleUp,))
 
     async def invoke() -> Any:
         detached, given = _detach(config), input
@@ -237,8 +241,8 @@ async def _call(call: ToolCall, execute: Callable[..., Any], input: Any, config:
                 ) from None
             raise
 
-    context = getattr(config["configurable"].get(_RUNTIME), "context", None)
-    return _load(await call_tool(call, invoke, options, lambda recorded: _shown(_load(recorded)), context))
+    context = getattr(config["configurable"].get(RUNTIME), "context", None)
+    return await call_tool(call, invoke, options, lambda recorded: _shown(_load(recorded)), context)
 
 
 def _class_name(value: object) -> str:

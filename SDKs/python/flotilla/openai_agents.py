@@ -30,7 +30,7 @@ from ._steps import Retry, Step
 from ._workflows import current_run
 from .agents import MODEL_RETRY, ToolCall, approval, text_writer
 from .agents._calls import Options, call_tool, record, refuse
-from .agents._replay import count
+from .agents._replay import count, digest
 from .agents._retries import for_model
 from .errors import FlotillaError, WorkflowCodeError
 
@@ -119,6 +119,16 @@ def model(inner: Model | str, /, *, retry: Retry = MODEL_RETRY, stream: bool = T
     return _Model(inner, Options(for_model(retry, agents.AgentsException)), stream)
 
 
+def _identity(input: Any) -> str:
+    """Identifies a request by what users and tools have said."""
+    if isinstance(input, str):
+        return digest([input])
+    items = [each if isinstance(each, dict) else vars(each) for each in input]
+    return digest(
+        [each.get("output", each.get("content")) for each in items if each.get("role") == "user" or "output" in each]
+    )
+
+
 class _Model(Model):
     def __init__(self, inner: Model | str, options: Options, streams: bool) -> None:
         self._given, self._options, self._streams = inner, options, streams
@@ -152,12 +162,19 @@ class _Model(Model):
             _check_tool(each)
 
         async def request() -> dict[str, Any]:
-            response: Any = await (self._streamed if self._streams else self._inner.get_response)(*args, **kwargs)
+            try:
+                response: Any = await (self._streamed if self._streams else self._inner.get_response)(*args, **kwargs)
+            except agents.ModelBehaviorError as error:
+                # This class is otherwise not retried.
+                if "before receiving a finish_reason" in error.message:
+                    raise ConnectionError(error.message) from None
+                raise
             # The next request sends only the fields that are set.
             output = [item.to_dict(mode="json", warnings=False) for item in response.output]
             return {**vars(response), "output": output, "usage": _USAGE.dump_python(response.usage, mode="json")}
 
-        recorded = await record("model", request, self._options)
+        identity = _identity(kwargs["input"] if "input" in kwargs else args[1])
+        recorded = await record("model", request, self._options, identity)
         # The client library does not validate either, and providers differ in details.
         output = responses.Response.construct(output=recorded["output"]).output
         return ModelResponse(**recorded | {"output": output, "usage": _USAGE.validate_python(recorded["usage"])})
@@ -302,7 +319,9 @@ def mcp_server(server: S, /, *, retry: Retry | None = None) -> S:
             return await call_plainly(tool_name, arguments, *args, **kwargs)
         # A server does not learn the model's ID of the call.
         started = ToolCall(f"mcp-{current_run().execution}-{count('mcp')}", tool_name, arguments)
-        result = await call_tool(started, request, Options(retry), lambda each: (each["content"], each["isError"]))
+        result = await call_tool(
+            started, request, Options(retry), lambda each: (each["content"], each["isError"]), has_stable_id=False
+        )
         return types.CallToolResult.model_validate(result)
 
     vars(server).update({"list_tools": list_tools, "call_tool": call, _DURABLE: True})
@@ -328,7 +347,7 @@ class _Session(agents.SessionABC):
 
     async def _call(self, method: str, *args: object) -> Any:
         body = functools.partial(getattr(self._inner, method), *args)
-        return await (record(f"session:{method}", body, Options()) if in_workflow() else body())
+        return await (record(f"session:{method}", body, Options(), self.session_id) if in_workflow() else body())
 
     async def get_items(self, limit: int | None = None) -> Any:
         return await self._call("get_items", limit)

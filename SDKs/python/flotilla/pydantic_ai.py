@@ -35,7 +35,7 @@ from ._records import now, sleep
 from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, approval, text_writer
 from .agents._calls import Body, Options, call_tool, record, refuse
-from .agents._replay import stable_id
+from .agents._replay import digest, stable_id
 from .agents._retries import for_model
 from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
 
@@ -69,6 +69,20 @@ def _shown(outcome: dict[str, Any]) -> tuple[object, bool] | None:
     return result.get("return_value", result) if isinstance(result, dict) else result, False
 
 
+def _identity(history: list[messages.ModelMessage]) -> str:
+    """Identifies a request by what users and tools have said."""
+    parts = [part for message in history for part in message.parts]
+    return digest(
+        [
+            part.content
+            for part in parts
+            # Other results may hold sets, whose order differs between processes.
+            if isinstance(part, messages.UserPromptPart)
+            or (isinstance(part, messages.ToolReturnPart) and isinstance(part.content, str))
+        ]
+    )
+
+
 class _Backend(durable.JournalCallableOperationBackend[Options]):
     async def execute(
         self, *, operation_id: object, name: str, body: Body, cache_key: tuple[Any, ...], config: Options
@@ -76,7 +90,8 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
         if isinstance(operation_id, durable.ToolsetCallToolId):
             return await self._call_tool(cache_key[0], cache_key[2], body, config)
         if isinstance(operation_id, durable.ModelRequestId):
-            return await record("model", lambda: _detached(body), config, name.partition("__model.")[0])
+            identity = name.partition("__model.")[0], _identity(cache_key[1])
+            return await record("model", lambda: _detached(body), config, identity)
         return await record(name, lambda: _detached(body), config)
 
     async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:

@@ -71,7 +71,8 @@ def test_the_readme_has_at_most_100_lines() -> None:
 
 
 def test_the_readmes_worker_serves_a_start_from_the_command_line(tmp_path: Path) -> None:
-    (code,) = blocks(README, "python")
+    # agent_tests runs the second block.
+    code, _ = blocks(README, "python")
     with stock_node() as address, started(code.replace("127.0.0.1:8001", address), tmp_path):
         start = [COMMAND, "workflow", "start", "order", "--input", '"kettle"', "--wait", "--http", address]
         # The start fails until the worker has registered.

@@ -2,6 +2,7 @@
 
 from ._approvals import answer, approval
 from ._events import ApprovalAnswer, ApprovalRequest, Event, Text, ToolCall, ToolResult, events, text_writer
+from ._history import update_transcript
 from ._retries import MODEL_RETRY, is_transient, retry_after
 
 __all__ = [
@@ -18,4 +19,5 @@ __all__ = [
     "is_transient",
     "retry_after",
     "text_writer",
+    "update_transcript",
 ]

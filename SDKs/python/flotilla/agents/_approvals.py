@@ -12,6 +12,7 @@ from .._runs import Run
 from .._session import path
 from ..errors import NotFound, Rejected, TimedOut
 from ._events import ApprovalAnswer, ApprovalRequest, events
+from ._replay import digest
 
 _DENIED = "The tool call was denied."
 
@@ -22,7 +23,7 @@ async def approval(
     """In a workflow: emits an `ApprovalRequest`, and waits for its answer. A timeout denies it."""
     required(f"the approval of '{name}'")
     # Some providers reuse the IDs of calls, and a late answer must not approve another call.
-    id = (await uuid(f"approval:{name}")).hex
+    id = (await uuid(f"approval:{name}:{digest(arguments)}")).hex
     decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
     await checkpoint(f"approval:{id}", decision.token)
     await events.emit(ApprovalRequest(id, call_id, name, arguments, decision.token))

@@ -13,6 +13,7 @@ from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, Unen
 from ._context import Changes
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events
+from ._replay import digest
 from ._retries import retry_after
 
 Body = Callable[[], Awaitable[Any]]
@@ -54,7 +55,7 @@ def refuse(message: str) -> NoReturn:
 
 @step
 async def _call(body: Body, identity: object) -> Any:
-    """Only `identity` enters the fingerprint. Prompts hold times and IDs that differ in a replay."""
+    """Only `identity` enters the fingerprint. Whole requests hold times and IDs that differ in a replay."""
     return await body()
 
 
@@ -69,7 +70,13 @@ def _seeing_originals(retry: Retry) -> Retry:
 
 async def record(name: str, body: Body, options: Options, identity: object = None, context: object = None) -> Any:
     """Runs a function that returns JSON as a step. It raises the function's own error, and keeps its `context`."""
-    changes = Changes(context)
+    with Changes(context) as changes:
+        return await _record(name, body, options, identity, changes)
+
+
+async def _record(name: str, body: Body, options: Options, identity: object, changes: Changes) -> Any:
+    async def large_changes() -> dict[str, Any]:
+        return changes.recorded()
 
     async def attempt() -> dict[str, Any]:
         changes.begin()
@@ -88,8 +95,10 @@ async def record(name: str, body: Body, options: Options, identity: object = Non
         outcome = await _call.options(name=name, retry=retry, at_most_once=options.at_most_once)(attempt, identity)
     except (StepFailed, CallFailed) as failure:
         cause = failure.cause if isinstance(failure, StepFailed) else failure
-        if isinstance(cause, CallFailed) and cause.raised is not None and cause.changes is not None:
-            changes.apply(cause.changes)
+        if isinstance(cause, CallFailed) and cause.raised is not None:
+            if (changed := cause.changes) is None:
+                changed = await _call.options(name=f"context:{name}")(large_changes, identity)
+            changes.apply(changed)
             cause = restore(cause.raised)
             # A step's `TypeError` is no bug of workflow code.
             _failures.mark_reported(cause)
@@ -113,8 +122,10 @@ async def call_tool(
     show: Show,
     context: object = None,
     waits: tuple[type[Exception], ...] = (),
+    has_stable_id: bool = True,
 ) -> Any:
     """Runs a tool between its two events. The exceptions in `waits` suspend it, and are no result."""
+    identity = call.call_id if has_stable_id else "", digest(call.arguments)
     if len(arguments := _text(call.arguments)) > _SHOWN_MAX:
         call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
 
@@ -128,7 +139,7 @@ async def call_tool(
     try:
         if options.inline:
             return await announced()
-        return await record(f"tool:{call.name}", announced, options, call.call_id, context)
+        return await record(f"tool:{call.name}", announced, options, identity, context)
     except Exception as problem:
         if not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
             if not options.inline:

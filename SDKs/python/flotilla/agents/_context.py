@@ -7,7 +7,9 @@ from typing import Any
 
 from .._decoding import convert, decoder, parse
 from .._encoding import encode
-from ..errors import Unencodable
+from ..errors import Unencodable, WrongState
+from ._aliases import Aliases
+from ._replay import local
 
 
 class Changes:
@@ -16,6 +18,21 @@ class Changes:
     def __init__(self, context: Any) -> None:
         self._context = context
         self._before: dict[str, bytes] | None = None
+        members = self._members()
+        self._aliases = Aliases({name: members.get(name) for name in self._encoded()})
+        #: The members that may hold a change from an attempt of this call in an earlier execution.
+        self._doubtful: set[str] = set()
+        self._open: list[Changes] = [] if context is None else local("open calls", list)
+
+    def __enter__(self) -> "Changes":
+        self._open.append(self)
+        return self
+
+    def __exit__(self, *details: object) -> None:
+        self._open.remove(self)
+
+    def _siblings(self) -> list["Changes"]:
+        return [each for each in list(self._open) if each is not self and each._context is self._context]
 
     def _members(self) -> dict[Any, Any]:
         if isinstance(context := self._context, list | dict):
@@ -44,12 +61,22 @@ class Changes:
             self._before = self._encoded()
 
     def recorded(self) -> dict[str, Any]:
-        """Returns each changed member as a list of its value, which is empty if the member was removed."""
-        before, members = self._before or {}, self._members()
-        changes: dict[str, Any] = {name: [] for name in before if name not in members}
+        """Describes each changed member. The description of a removed one is empty."""
+        if (before := self._before) is None:
+            raise WrongState("a tool has failed, and a restart has lost its large change to its context")
+        members = self._members()
+        changes: dict[str, Any] = {name: {} for name in before if name not in members}
+        others = [each._before for each in self._siblings() if each._before is not None]
         for name, encoded in self._encoded().items():
             if before.get(name) != encoded:
-                changes[name] = [plain := parse(encoded)]
+                notes = {
+                    "moves": self._aliases.moves(name, members[name]),
+                    "isShared": any(other.get(name) != encoded for other in others),
+                    "mayRepeat": name in self._doubtful,
+                }
+                changes[name] = {"value": (plain := parse(encoded))} | {
+                    key: note for key, note in notes.items() if note
+                }
                 with contextlib.suppress(ValueError):
                     if isinstance(name, str) and self._decoded(name, plain) == members[name]:
                         continue
@@ -61,21 +88,27 @@ class Changes:
 
     def apply(self, changes: dict[str, Any]) -> None:
         """Repeats recorded changes, unless the tool has made them to this very object."""
-        if self._before is not None:
-            return
+        if self._before is None:
+            for name, change in changes.items():
+                self._restore(name, change)
+        if repeated := [name for name, change in changes.items() if "mayRepeat" in change]:
+            raise WrongState(
+                f"a tool may have changed {repeated} of its context twice, because it ran again after a parallel "
+                "tool had recorded those members; change them in inline tools, or turn off parallel tool calls"
+            )
+
+    def _restore(self, name: str, change: dict[str, Any]) -> None:
         context = self._context
-        for name, values in changes.items():
-            if not values:
-                (context if isinstance(context, dict) else vars(context)).pop(name, None)
-                continue
-            old, new = self._members().get(name), self._decoded(name, values[0])
-            # The workflow may hold the collection by another name.
-            if isinstance(old, list) and isinstance(new, list):
-                old[:] = new
-            elif isinstance(old, dict | set) and isinstance(old, type(new)):
-                old.clear()
-                old.update(new)
-            elif isinstance(context, dict):
-                context[name] = new
-            else:
-                object.__setattr__(context, name, new)
+        if not change:
+            (context if isinstance(context, dict) else vars(context)).pop(name, None)
+            return
+        if "isShared" in change:
+            for each in self._siblings():
+                each._doubtful.add(name)
+        new = self._aliases.restore(name, self._decoded(name, change["value"]), change.get("moves", {}))
+        if isinstance(context, list):
+            context[:] = new
+        elif isinstance(context, dict):
+            context[name] = new
+        else:
+            object.__setattr__(context, name, new)

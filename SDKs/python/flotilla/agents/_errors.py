@@ -13,6 +13,7 @@ from .._error_classes import error
 
 _MEMBER_MAX = 4_000
 _PROBLEMS_MAX = 10
+_CHANGES_MAX = 16_000
 
 
 @error(name="AgentCallFailed")
@@ -22,7 +23,8 @@ class CallFailed(Exception):
     def __init__(self, problem: Exception, changes: dict[str, Any]) -> None:
         super().__init__(f"{type(problem).__name__}: {problem}"[:_MEMBER_MAX])
         self.raised = _describe(problem)
-        self.changes = changes
+        #: None stands for changes that are too large for a failure.
+        self.changes = changes if len(json.dumps(changes)) <= _CHANGES_MAX else None
 
 
 def original(problem: BaseException) -> BaseException:

@@ -1,9 +1,13 @@
 """State and IDs that each execution of a workflow builds anew, in the same order."""
 
+import hashlib
 import itertools
+import json
 import uuid
 from collections.abc import Callable
 from typing import TypeVar
+
+from pydantic_core import to_jsonable_python
 
 from .._execution import required
 
@@ -29,3 +33,9 @@ def stable_id(kind: str) -> uuid.UUID:
     """Returns a unique ID without a record, for frameworks that cannot await one."""
     info = required("an agent's ID").info
     return uuid.uuid5(uuid.NAMESPACE_OID, f"{info.id}/{info.run_id}/{info.execution}/{kind}/{count(kind)}")
+
+
+def digest(value: object) -> str:
+    """Identifies a call by all of a value. A step's fingerprint only samples a large one."""
+    plain = to_jsonable_python(value, bytes_mode="base64", fallback=lambda each: type(each).__name__)
+    return hashlib.sha256(json.dumps(plain, sort_keys=True).encode()).hexdigest()[:16]

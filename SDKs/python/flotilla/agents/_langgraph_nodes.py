@@ -1,0 +1,99 @@
+"""Remembers the calls of a node, because LangGraph runs a whole node again after an interrupt or for a retry."""
+
+import asyncio
+import collections
+import dataclasses
+import functools
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from typing import Any
+
+from ._replay import local
+
+RUNTIME = "__pregel_runtime"
+_SCRATCHPAD = "__pregel_scratchpad"
+_COUNTERS = ("interrupt_counter", "call_counter", "subgraph_counter")
+
+#: The enclosing inline tool. Its calls are counted apart, since they are skipped with it.
+_parent: ContextVar[object] = ContextVar("flotilla.parent", default=None)
+
+
+@dataclasses.dataclass
+class _Call:
+    task: asyncio.Task[Any]
+    #: The counters by which LangGraph has numbered the call's interrupts, tasks and subgraphs.
+    drawn: list[str]
+    #: Whether a fallback or a second try has made up for the call's failure.
+    is_handled: bool = False
+
+    @property
+    def has_failed(self) -> bool:
+        return self.task.done() and (self.task.cancelled() or self.task.exception() is not None)
+
+
+class _Node:
+    def __init__(self) -> None:
+        #: An inline tool of an earlier run may still make calls.
+        self._runs: list[tuple[object, collections.Counter[object]]] = []
+        self.calls: dict[object, _Call] = {}
+        #: The model requests that neither a tool's result nor an interrupt has followed.
+        self.unused: list[object] = []
+
+    def counts(self, run: Any) -> collections.Counter[object]:
+        """Returns a run's occurrences of each call. LangGraph makes a new `ExecutionInfo` whenever it starts a node."""
+        for known, counts in self._runs:
+            if known is run:
+                return counts
+        if run.node_attempt > 1:
+            # The node may have failed because of these answers.
+            for slot in self.unused:
+                self.calls.pop(slot, None)
+        self.unused.clear()
+        self._runs.append((run, counts := collections.Counter()))
+        return counts
+
+
+def _noting_counters(config: Any, drawn: list[str]) -> Any:
+    def draw(name: str) -> Any:
+        drawn.append(name)
+        return getattr(pad, name)()
+
+    pad = config["configurable"][_SCRATCHPAD]
+    noting = dataclasses.replace(pad, **{name: functools.partial(draw, name) for name in _COUNTERS})
+    return config | {"configurable": config["configurable"] | {_SCRATCHPAD: noting}}
+
+
+async def once(
+    config: Any, kind: str, identity: str, start: Callable[[Any], Awaitable[Any]], repeats_failure: bool = True
+) -> Any:
+    """Calls `start` with a config, unless an earlier run of the node has made this occurrence of the call."""
+    run = getattr(config["configurable"].get(RUNTIME), "execution_info", None)
+    if run is None or _SCRATCHPAD not in config["configurable"]:
+        return await start(config)
+    node = local(("node", run.checkpoint_ns, run.task_id), _Node)
+    counts = node.counts(run)
+    key = _parent.get(), kind, identity
+    slot = key, counts[key]
+    failed = [each for index in range(slot[1]) if (each := node.calls.get((key, index))) and each.has_failed]
+    counts[key] += 1
+    drawn: list[str] = []
+
+    async def call() -> Any:
+        _parent.set(slot)
+        result = await start(_noting_counters(config, drawn))
+        for each in failed:
+            each.is_handled = not each.task.cancelled()
+        if kind != "model":
+            node.unused.clear()
+        return result
+
+    known = node.calls.get(slot)
+    if known is None or (repeats_failure and known.has_failed and not known.is_handled):
+        known = node.calls[slot] = _Call(asyncio.create_task(call()), drawn)
+        if kind == "model":
+            node.unused.append(slot)
+    else:
+        # The next interrupt would otherwise get the answer to a skipped one.
+        for name in known.drawn:
+            getattr(config["configurable"][_SCRATCHPAD], name)()
+    return await known.task
