@@ -27,4 +27,6 @@ def before_kill(close: Callable[[], None]) -> None:
             signal.signal(signal.SIGTERM, earlier)
             original(number)
 
+    # pickle looks a function up in its module, and `_signal` has the original.
+    raise_signal.__module__ = "signal"
     signal.raise_signal = raise_signal
