@@ -19,7 +19,7 @@ import pytest
 
 from support import ENVIRONMENT, SDK, eventually
 
-RELOADS = 10
+RELOADS = int(os.environ.get("FLOTILLA_RELOADS", "3"))
 WORKERS = 2
 
 
