@@ -27,8 +27,6 @@ class Call(asyncio.Future[None]):
     is_cancellable = True
     #: The call ends only after the running handlers, so it cannot wake them.
     awaits_handlers = False
-    #: The call waits without a limit for something that may never happen.
-    may_be_endless = False
     #: The name that the call was made with.
     label = ""
     #: Checks messages before the call receives them.
@@ -136,26 +134,13 @@ class Call(asyncio.Future[None]):
 class Timer(asyncio.TimerHandle):
     """A durable `call_later`."""
 
-    __slots__ = ("branch", "execution", "is_of_cleanup", "number", "sleeper")
+    __slots__ = ("branch", "execution", "number", "sleeper")
 
     execution: "Execution"
     number: int
     branch: Branch | None
     #: The future that `asyncio.sleep` waits for, if this is its timer.
     sleeper: asyncio.Future[Any] | None
-    #: Cleanup has set this timeout.
-    is_of_cleanup: bool
-
-    @property
-    def is_timeout(self) -> bool:
-        """Whether this belongs to `asyncio.timeout`, to `wait_for` of Python 3.11 or to a scope of anyio."""
-        name = getattr(getattr(self, "_callback", None), "__qualname__", "")
-        return name in ("Timeout._on_timeout", "_release_waiter", "CancelScope._timeout")
-
-    def expire(self) -> None:
-        if self.sleeper is None:
-            self.execution.last_expired = self.number
-        self._run()
 
     @property
     def may_wake_task(self) -> bool:
@@ -169,8 +154,9 @@ class Timer(asyncio.TimerHandle):
         if self.sleeper is not None and self.branch is not None and flags & frames.HEARD:
             self.branch.has_heard = True
         if kind == frames.VALUE:
-            if not (self.execution.has_heard and self.execution.delays(self)):
-                self.expire()
+            if self.sleeper is None:
+                self.execution.last_expired = self.number
+            self._run()
             return
         error = _failures.from_payload(payload)
         if self.sleeper is None:

@@ -59,7 +59,6 @@ class Child(Generic[Out]):
         # A cancellation that the start has delayed must reach such a child too.
         make = execution.call_before_owed if self._cancels_with_caller else execution.call
         call = make(frames.AWAIT, "", _encoding.options(of=self._call))
-        call.may_be_endless = False
         if call.branch.owed:
             call.withdraw()
         payload = await call.reply()

@@ -42,14 +42,10 @@ _EFFECTS = frozenset(
     {frames.STEP, frames.CHILD, frames.CALL_OBJECT, frames.TASK, frames.GRAPH, frames.SIGNAL, frames.SLEEP}
 )
 _BLOCKED_WAITS_MAX = 100
-_CANCELLED = "the workflow was cancelled; clean up and rethrow this error"
 _HELD = options(held=True)
 _HANDLING = options(handling=True)
 # Histories from before this patch left a blocked task of a cancelled run to its timeout.
 _INTERRUPTION_PATCH = "flotilla.cancel-before-timeout"
-# Histories from before this patch let a timeout interrupt the cleanup after the run's cancellation.
-_OVERDUE_PATCH = "flotilla.cleanup-before-timeout"
-_WAITS = frozenset({frames.RECEIVE, frames.RECEIVE_UPDATE, frames.AWAIT, frames.CONDITION, frames.AWAIT_HANDLERS})
 # The test kit does not compare these payloads. It shows the arguments of steps itself, and drawn defaults differ.
 _UNCOMPARED = (frames.STEP, frames.UNDO, frames.FIX_INPUT)
 
@@ -116,10 +112,8 @@ class Execution(WorkflowLoop):
         self._siblings: dict[int, list[list[int]]] = {}
         self._last_errors: list[BaseException] = []
         self._interruption: Call | None = None
-        self._own_patches: dict[str, bool] = {}
         #: By the number of a task, the latest exception that has told it of the run's cancellation.
         self._cancellations: dict[int, BaseException] = {}
-        self._has_cut_cleanup = False
         self._is_silent = False
         #: What the application was handling when this turn began, and what a signal has raised since.
         self._outer_error: BaseException | None = None
@@ -149,7 +143,7 @@ class Execution(WorkflowLoop):
             raise self._interrupt
         if self._refused:
             self._log_refusals()
-        if self.is_held and (self._ready or self.conditions or self.cleaning or self.overdue):
+        if self.is_held and (self._ready or self.conditions or self.cleaning):
             self.host.output.append(frames.pack(frames.IDLE, execution=self.number, options=_HELD))
         else:
             self.host.output.append(self._idle)
@@ -206,22 +200,15 @@ class Execution(WorkflowLoop):
             return False
         # Youngest first, because older tasks usually wait for younger ones.
         for branch in reversed(self.branches.values()):
-            if (future := branch.plain_wait) is not None and not self._limits_cleanup(branch):
+            if (future := branch.plain_wait) is not None:
                 if not self._may_interrupt(branch):
                     break
                 branch.has_heard = True
-                future.set_exception(error := RunCancelled(_CANCELLED))
+                error = RunCancelled("the workflow was cancelled; clean up and rethrow this error")
+                future.set_exception(error)
                 self.note_cancellation(branch, error)
                 return True
         return False
-
-    def _limits_cleanup(self, branch: Branch) -> bool:
-        """Whether a task is in `wait_for` of Python 3.11, whose timeout alone can end another's blocked cleanup."""
-        waiter = (branch.plain_wait,)
-        has_limit = any(
-            isinstance(each, Timer) and each._args == waiter and each.is_timeout for each in self.calls.values()
-        )
-        return has_limit and branch in self.cleaning_tasks()
 
     def _waits_for_handlers(self) -> set[int]:
         """Returns the calls of cleanup that waits for a running handler, and those of the shields around it."""
@@ -311,7 +298,7 @@ class Execution(WorkflowLoop):
         if self.handlers is not None and self.handlers.failure is not None:
             self._last_errors.append(self.handlers.failure)
         _tracebacks.clear_locals(self._last_errors)
-        self._last_errors, self.cleaning, self.overdue, self._leftovers = [], [], [], None
+        self._last_errors, self.cleaning, self._leftovers = [], [], None
         for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes, self._cancellations):
             table.clear()
         self._main = self._start = self.continuation = self._own_error = self._interruption = None
@@ -381,8 +368,6 @@ class Execution(WorkflowLoop):
         self.last_number = number
         call = self.calls[number] = Call(self, number, branch)
         call.label = name
-        if kind in _WAITS:
-            call.may_be_endless = b'"timeout":' not in options
         if frames.BRANCH <= kind <= frames.HANDLE:
             call.cause = self.cause_of_calls(branch)
         elif kind == frames.PATCHED and self.patches is not None and not self._is_silent:
@@ -415,7 +400,6 @@ class Execution(WorkflowLoop):
         length = options(duration=duration(delay))
         timer = Timer(self.time() + min(delay, 1e12), callback, args, self, context)
         timer.execution, timer.branch, timer.sleeper = self, branch, args[0] if is_sleep else None
-        timer.is_of_cleanup = not is_sleep and branch is not None and _runs_cleanup(branch)
         timer.number = self.last_number = self.last_number + 1
         scope, flags = (branch.scope.nearest().number, branch.has_heard) if branch else (0, False)
         kind, name = (frames.SLEEP, "sleep") if is_sleep else (frames.TIMER, self.timer_name)
@@ -481,66 +465,6 @@ class Execution(WorkflowLoop):
         if not branch.is_in_call and not branch.helpers:
             return False
         return _cleanup.is_waiting(branch) or _cleanup.is_waiting(branch.cleans_for)
-
-    def takes_patch(self, change: str, branch: Branch) -> bool:
-        # A wait for the answer would reorder the tasks of an old history. So only a taken patch gets a record.
-        if change not in self._own_patches:
-            is_new = self.is_upgraded and not self.is_replaying
-            self._own_patches[change] = is_new or change in (self.patches or ())
-            if self._own_patches[change]:
-                number = self.last_number = self.last_number + 1
-                self.calls[number] = Call(self, number, branch)
-                self.post(frames.PATCHED, number, name=change)
-        return self._own_patches[change]
-
-    def is_unwinding(self, branch: Branch) -> bool:
-        tasks = () if self.is_over else (branch, branch.cleans_for)
-        return any(each is not None and each.cancelling() and _cleanup.is_waiting(each) for each in tasks)
-
-    def makes_progress(self, tasks: set[Branch]) -> bool:
-        # A map or a shield only waits for its own tasks.
-        callers = {each.caller for each in self._scopes.values()}
-        scopes = {each.scope for each in self._scopes.values() if each.caller in tasks}
-        for call in self.calls.values():
-            if (branch := call.branch) is None:
-                continue
-            if isinstance(call, Timer):
-                ends = call.sleeper is not None or call.is_of_cleanup
-            else:
-                ends = not call.done() and branch not in callers and (branch.owed > 0 or not call.may_be_endless)
-            if ends and (branch.owed or branch in tasks or any(each.contains(branch.scope) for each in scopes)):
-                return True
-        return False
-
-    def warn_of_endless_cleanup(self) -> None:
-        if not self.is_replaying:
-            message = "the cleanup of workflow %s (%s) is cancelled: it may wait forever, so give its wait a timeout"
-            log.warning(message, self.info.workflow, self.info.id)
-
-    def delays(self, timer: Timer) -> bool:
-        """Holds back a timeout that would interrupt the cleanup after the run's cancellation."""
-        if timer.is_of_cleanup or not timer.is_timeout or timer.branch is None:
-            return False
-        if timer.branch not in self.cleaning_tasks() or not self.takes_patch(_OVERDUE_PATCH, timer.branch):
-            return False
-        self.overdue.append(timer)
-        return True
-
-    def expire_overdue(self) -> bool:
-        self.overdue = [timer for timer in self.overdue if not timer.cancelled()]
-        tasks = self.cleaning_tasks()
-        is_busy = self.makes_progress(tasks)
-        timer = next((each for each in self.overdue if not is_busy or each.branch not in tasks), None)
-        if timer is None:
-            return False
-        self.overdue = [each for each in self.overdue if each is not timer]
-        if timer.branch in tasks:
-            self.warn_of_endless_cleanup()
-            # `TimeoutError` replaces the cancellation, so the next call or the function's end raises that again.
-            timer.branch.has_heard, timer.branch._missed = False, RunCancelled(_CANCELLED)
-            self._has_cut_cleanup = True
-        timer.expire()
-        return True
 
     def cause_of_calls(self, branch: Branch) -> Exception | None:
         if not self.is_replaying or self._is_silent:
@@ -767,8 +691,6 @@ class Execution(WorkflowLoop):
             return None
         if problem is None:
             problem = main.missed_cancellation
-        if self._has_cut_cleanup and (not main.has_heard if problem is None else _failures.is_expiry(problem)):
-            problem = RunCancelled(_CANCELLED)
         if problem is None:
             try:
                 self.post(frames.EXIT, payload=self.workflow._output.lenient.encode(main.result()))
@@ -783,13 +705,6 @@ class Execution(WorkflowLoop):
             self.host.remember_failure(self.info.id, problem)
         self.leave(self.root, problem)
         return problem
-
-
-def _runs_cleanup(branch: Branch) -> bool:
-    """Whether the running task cleans up, or has got the run's cancellation."""
-    if branch.has_heard or branch.cleans_for is not None or isinstance(sys.exception(), RunCancelled):
-        return True
-    return branch.scope.is_shielded() or _cleanup.is_running()
 
 
 def _is_cleanup(branch: Branch) -> bool:

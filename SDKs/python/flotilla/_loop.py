@@ -22,8 +22,6 @@ log = logging.getLogger("flotilla")
 _ROUNDS_MAX = 500_000
 _UNWINDINGS_MAX = 100
 _STOPPED_PATCH = "flotilla.await-stopped-task"
-# Histories from before this patch cancelled a task again during its cleanup.
-_UNWINDING_PATCH = "flotilla.finish-cleanup"
 
 #: The modules for which `run_in_executor` runs its function at once, as workflow code. Adapters add to it.
 inline_executor_callers: set[str] = set()
@@ -240,9 +238,7 @@ class Branch(asyncio.Task[Any]):
         If a `TaskGroup` is given, the cancellation is only for its body.
         """
         loop = cast(WorkflowLoop, self.get_loop())
-        if self.done():
-            return self.cancel()
-        if not (loop.has_heard or self._is_cleaning_up() or loop.spares(self)):
+        if self.done() or not (loop.has_heard or self._is_cleaning_up()):
             return self.cancel()
         if group is not None and not _is_interrupting_body(self.failed_group):
             self.failed_group = group
@@ -423,8 +419,6 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         self.has_heard = False
         #: The tasks that are to be cancelled when their cleanup has ended.
         self.cleaning: list[tuple[Branch, object]] = []
-        #: The expired timeouts that wait for cleanup.
-        self.overdue: list[Any] = []
         self.is_in_turn = False
         #: A task waits for a reply that must come before any other code runs.
         self.is_held = False
@@ -491,39 +485,6 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
 
     def waits_in_cleanup(self, branch: Branch) -> bool:
         """Whether a suspended task is in cleanup code, or works for such code."""
-        return False
-
-    def takes_patch(self, change: str, branch: Branch) -> bool:
-        """Like `is_patched`, for code that cannot wait."""
-        return True
-
-    def is_unwinding(self, branch: Branch) -> bool:
-        """Whether a cancelled task is suspended in cleanup code, or a task works for such code."""
-        return False
-
-    def makes_progress(self, tasks: set[Branch]) -> bool:
-        """Whether one of these tasks, or one that is being cancelled, waits for something that ends by itself."""
-        return False
-
-    def warn_of_endless_cleanup(self) -> None:
-        """Reports that cleanup is interrupted."""
-
-    def expire_overdue(self) -> bool:
-        """Runs the first overdue timeout that has no cleanup to wait for. Returns false if there is none."""
-        return False
-
-    def spares(self, branch: Branch) -> bool:
-        """Whether cancelling a task would interrupt the cleanup after an earlier cancellation."""
-        pending: list[object] = [branch]
-        seen = set()
-        while pending:
-            if isinstance(each := pending.pop(), _OrderedGathering):
-                pending += each._children
-            elif isinstance(each, Branch) and not each.done() and each not in seen:
-                if self.is_unwinding(each):
-                    return self.takes_patch(_UNWINDING_PATCH, branch)
-                seen.add(each)
-                pending.append(getattr(each, "_fut_waiter", None))
         return False
 
     def cause_of_calls(self, branch: Branch) -> Exception | None:
@@ -627,8 +588,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         """Whether a cancelled task needs another turn to end. anyio spins until it has, so this turn must not wait."""
         return False
 
-    def cleaning_tasks(self) -> set[Branch]:
-        """Returns the tasks that clean up after the run's cancellation, and those that wait for them."""
+    def _cancel_cleaned_tasks(self) -> None:
+        waiting, self.cleaning = self.cleaning, []
         # A cancellation would spread from a task to those that it waits for.
         spared = {branch for branch in self.branches.values() if not branch.done() and branch._is_cleaning_up()}
         left = list(spared)
@@ -638,19 +599,6 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
                 if watcher not in spared and not _is_interrupting_body(getattr(callback, "__self__", None)):
                     spared.add(watcher)
                     left.append(watcher)
-        return spared
-
-    def _cancel_cleaned_tasks(self) -> None:
-        waiting, self.cleaning = self.cleaning, []
-        spared = self.cleaning_tasks()
-        unwinding = {branch for branch, _ in waiting if branch not in spared and self.spares(branch)}
-        if unwinding:
-            # A task that is cancelled below may release a lock that the cleanup waits for.
-            has_others = any(branch not in spared and branch not in unwinding for branch, _ in waiting)
-            if has_others or self.makes_progress(spared | set(filter(self.is_unwinding, self.branches.values()))):
-                spared |= unwinding
-            else:
-                self.warn_of_endless_cleanup()
         for branch, group in waiting:
             if group is not None and not _is_interrupting_body(group):
                 continue
@@ -658,8 +606,6 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
                 self.cleaning.append((branch, group))
             else:
                 branch.cancel()
-        if unwinding and not self._ready and len(self.cleaning) < len(waiting):
-            self._cancel_cleaned_tasks()
 
     def drain(self) -> bool:
         """Runs callbacks until every task waits or the loop is held. Returns false if that does not happen."""
@@ -667,8 +613,6 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         for rounds in range(_ROUNDS_MAX):
             if not ready and self.cleaning:
                 self._cancel_cleaned_tasks()
-            while not ready and self.overdue and self.expire_overdue():
-                pass
             if not ready or (rounds % 1_000 == 999 and self.awaits_cancellation()):
                 return True
             for _ in range(len(ready)):
