@@ -29,7 +29,7 @@ type execution struct {
 	// passes counts the moves of the baton. The supervisor alone uses the field after it.
 	passes atomic.Uint64
 	watch  watch
-	// owesIdle is taken by whoever ends the turn: the baton's holder, or the supervisor.
+	// owesIdle is taken by the goroutine that ends the turn: the baton's holder, or the supervisor.
 	owesIdle   atomic.Bool
 	hasHandled atomic.Bool
 

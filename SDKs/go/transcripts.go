@@ -13,8 +13,8 @@ type Transcript[T any] struct{ name string }
 // NewTranscript defines a transcript. Each run has its own, which is empty at first.
 func NewTranscript[T any](name string) Transcript[T] { return Transcript[T]{name} }
 
-// Append appends items. It returns ErrResultTooLarge if the transcript would exceed 8 MiB, or the items of this
-// execution the limit of a step's result.
+// Append appends items. It returns ErrResultTooLarge if a run's transcripts exceed 8 MiB, or the items of this
+// execution 3 MiB.
 func (t Transcript[T]) Append(w *Context, items ...T) error {
 	// Each item is a value of its own, because a converter of T does not apply to []T.
 	list := []byte{'['}

@@ -23,7 +23,7 @@ class Transcript(Generic[Value]):
         self._codec = Codec(GenericAlias(list, (type,)), f"an item of transcript '{name}'", must_decode=True)
 
     async def append(self, *items: Value) -> None:
-        """Appends items. Raises `ResultTooLarge` beyond 8 MiB, or if one execution exceeds a result's limit."""
+        """Appends items. Raises `ResultTooLarge` beyond 8 MiB in a run, or 3 MiB in one execution."""
         codec, added = self._codec, list(items)
         # Without the marks, each read would record a copy of the transcript with its defaults.
         payload = _defaults.mark_unset(added, codec.check(added, is_internal=True)[0], codec.has_models)

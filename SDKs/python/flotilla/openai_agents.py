@@ -248,7 +248,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         try:
             return await self._call(ctx, input)
         except Exception as error:
-            # The model would go on after a cancellation, and would repeat a call whose outcome is unknown.
+            # The model would continue after a cancellation, and would repeat a call whose outcome is unknown.
             if isinstance(error, FlotillaError | WorkflowCodeError) or not isinstance(
                 invoker, _FailureHandlingFunctionToolInvoker
             ):

@@ -62,7 +62,7 @@ class ApprovalAnswer:
 
     id: str
     approved: bool
-    #: What the model is told about a denial.
+    #: The reason for a denial, which the model receives.
     reason: str
     type: Literal["approval_answer"] = "approval_answer"
 

@@ -1,4 +1,4 @@
-"""State and IDs that each execution of a workflow builds anew, in the same order."""
+"""State and IDs that each execution of a workflow rebuilds, in the same order."""
 
 import hashlib
 import itertools

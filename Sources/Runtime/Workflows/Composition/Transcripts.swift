@@ -3,7 +3,7 @@ import FlotillaRuns
 package import FlotillaValues
 
 extension WorkflowContext {
-    /// Returns one of the run's transcripts, which is empty at first.
+    /// Returns one of the run's transcripts. A new one is empty.
     public func transcript<Item>(_ name: String, of type: Item.Type = Item.self) -> WorkflowTranscript<Item> {
         WorkflowTranscript(name: name, execution: execution)
     }
@@ -44,7 +44,7 @@ public struct WorkflowTranscript<Item: Codable & Sendable>: Sendable {
 
 /// A transcript as the execution has it.
 struct TranscriptState {
-    /// Of all transcripts of a run, which travels to its worker in one message.
+    /// This limit covers all transcripts of a run, because the run travels to its worker in one message.
     static let bytesMax = 8 << 20
     /// The items of an execution share a command with the next input.
     static let appendedBytesMax = 3 << 20

@@ -28,8 +28,8 @@ public final class Transcript<T> {
     }
 
     /**
-     * Appends items. It throws {@link ErrorCode#RESULT_TOO_LARGE} if the transcript would exceed 8 MiB, or the items of
-     * this execution the limit of a step's result.
+     * Appends items. It throws {@link ErrorCode#RESULT_TOO_LARGE} if a run's transcripts exceed 8 MiB, or the items of
+     * this execution 3 MiB.
      */
     public void appendAll(Collection<? extends T> items) {
         context.call(frame("append").payload(context.encode(new ArrayList<>(items), type, name)));

@@ -15,7 +15,7 @@ const controls = {
   retry: [(run) => run.status === "failed", "Retries the run from the step that failed. Earlier results are kept."],
 };
 
-/// Buttons for what this run's status and the role of whoever looks allow. Resume and Retry are beside their causes.
+/// Buttons for what this run's status and the viewer's role allow. Resume and Retry are beside their causes.
 export function actions(run) {
   const told = ["signal", "update"].filter((kind) => isOpen(run) && may(`POST /v1/workflows/{id}/${kind}s/{name}`));
   return [...told.map((kind) => button(capital(kind), () => tell(run, kind))), ...["pause", "cancel", "terminate"].map((verb) => controlButton(run, verb))];

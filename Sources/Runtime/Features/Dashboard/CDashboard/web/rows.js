@@ -1,6 +1,6 @@
 // Folds the events of a history into one row for each call of the workflow.
 //
-// A row has a `key` that lasts while the run goes on, a `kind`, a `name`, and the times `from` and `to`. An open call
+// A row has a `key` that is stable as the history grows, a `kind`, a `name`, and the times `from` and `to`. An open call
 // has no `to`. Its `series` are the values that it wrote, by stream and attempt.
 
 import { instant, keyOf } from "./history.js";
