@@ -134,13 +134,21 @@ class Call(asyncio.Future[None]):
 class Timer(asyncio.TimerHandle):
     """A durable `call_later`."""
 
-    __slots__ = ("branch", "execution", "number", "sleeper")
+    __slots__ = ("branch", "can_wait", "execution", "is_of_user", "number", "sleeper")
 
     execution: "Execution"
     number: int
     branch: Branch | None
     #: The future that `asyncio.sleep` waits for, if this is its timer.
     sleeper: asyncio.Future[Any] | None
+    #: This is a timeout that was set outside cleanup, so it gives cleanup a grace period.
+    can_wait: bool
+    is_of_user: bool
+
+    def expire(self) -> None:
+        if self.sleeper is None and self.is_of_user:
+            self.execution.last_expired = self.number
+        self._run()
 
     @property
     def may_wake_task(self) -> bool:
@@ -154,9 +162,8 @@ class Timer(asyncio.TimerHandle):
         if self.sleeper is not None and self.branch is not None and flags & frames.HEARD:
             self.branch.has_heard = True
         if kind == frames.VALUE:
-            if self.sleeper is None:
-                self.execution.last_expired = self.number
-            self._run()
+            if not (self.can_wait and self.execution.grace().hold_timeout(self)):
+                self.expire()
             return
         error = _failures.from_payload(payload)
         if self.sleeper is None:

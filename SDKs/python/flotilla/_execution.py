@@ -21,6 +21,7 @@ from . import (
 )
 from . import _frames as frames
 from ._calls import Call, Timer
+from ._cleanup_grace import Grace, can_wait
 from ._continuation import Continuation
 from ._decoding import Decoder, convert, parse
 from ._differences import warn_if_unstable
@@ -65,6 +66,7 @@ class Execution(WorkflowLoop):
     agent_state: dict[object, Any] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
     observe_end: Callable[[BaseException | None], None] | None = None
+    _grace: Grace | None = None
 
     def __init__(self, host: "Host", number: int) -> None:
         super().__init__()
@@ -143,7 +145,7 @@ class Execution(WorkflowLoop):
             raise self._interrupt
         if self._refused:
             self._log_refusals()
-        if self.is_held and (self._ready or self.conditions or self.cleaning):
+        if self.is_held and (self._ready or self.conditions or self.cleaning or (self._grace and self._grace.held)):
             self.host.output.append(frames.pack(frames.IDLE, execution=self.number, options=_HELD))
         else:
             self.host.output.append(self._idle)
@@ -200,7 +202,7 @@ class Execution(WorkflowLoop):
             return False
         # Youngest first, because older tasks usually wait for younger ones.
         for branch in reversed(self.branches.values()):
-            if (future := branch.plain_wait) is not None:
+            if (future := branch.plain_wait) is not None and not self.grace().needs_timeout_of(branch):
                 if not self._may_interrupt(branch):
                     break
                 branch.has_heard = True
@@ -302,7 +304,7 @@ class Execution(WorkflowLoop):
         for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes, self._cancellations):
             table.clear()
         self._main = self._start = self.continuation = self._own_error = self._interruption = None
-        self.handlers = self.observe_end = self.agent_state = None
+        self.handlers = self.observe_end = self.agent_state = self._grace = None
 
     # Calls
 
@@ -400,6 +402,7 @@ class Execution(WorkflowLoop):
         length = options(duration=duration(delay))
         timer = Timer(self.time() + min(delay, 1e12), callback, args, self, context)
         timer.execution, timer.branch, timer.sleeper = self, branch, args[0] if is_sleep else None
+        timer.is_of_user, timer.can_wait = True, not is_sleep and branch is not None and can_wait(callback, branch)
         timer.number = self.last_number = self.last_number + 1
         scope, flags = (branch.scope.nearest().number, branch.has_heard) if branch else (0, False)
         kind, name = (frames.SLEEP, "sleep") if is_sleep else (frames.TIMER, self.timer_name)
@@ -465,6 +468,18 @@ class Execution(WorkflowLoop):
         if not branch.is_in_call and not branch.helpers:
             return False
         return _cleanup.is_waiting(branch) or _cleanup.is_waiting(branch.cleans_for)
+
+    def grace(self) -> Grace:
+        self._grace = self._grace or Grace(self)
+        return self._grace
+
+    def hold_cancellations(self, tasks: list[Branch]) -> set[Branch]:
+        return self.grace().hold_cancellations(tasks)
+
+    def release_interruptions(self) -> None:
+        while self._grace is not None and self._grace.held and not self._ready and not self.is_over:
+            if not self._grace.release():
+                break
 
     def cause_of_calls(self, branch: Branch) -> Exception | None:
         if not self.is_replaying or self._is_silent:
@@ -648,7 +663,7 @@ class Execution(WorkflowLoop):
             if self.handlers is not None and (scope := self.handlers.branch_ended(branch)):
                 del self._scopes[scope]
             if self.continuation is not None and branch in self.continuation.callers and self._main is not None:
-                self.cancel_leftover(self._main)
+                self.cancel_leftovers([self._main])
         if branch is self._main or self._leftovers is not None:
             self._finish(branch)
 
@@ -667,17 +682,24 @@ class Execution(WorkflowLoop):
         if not self._leftovers:
             leftovers = [branch for branch in self.branches.values() if branch.caller is None]
             self._leftovers = set(leftovers)
-            for branch in leftovers:
-                self.cancel_leftover(branch)
+            self.cancel_leftovers(leftovers)
         if not self.branches and self._main is not None and not self._is_silent and self._interrupt is None:
             problem = self._report(self._main)
             self._is_silent = True
             if self.observe_end is not None:
                 self.observe_end((self.handlers.failure if self.handlers else None) or problem)
 
-    def cancel_leftover(self, branch: Branch) -> None:
-        if self.continuation is None or not self.continuation.is_unwinding(branch):
-            branch.cancel_after_cleanup()
+    def cancel_leftovers(self, tasks: list[Branch]) -> None:
+        def needs_cancellation(task: Branch) -> bool:
+            return self.continuation is None or not self.continuation.is_unwinding(task)
+
+        # After the run's cancellation, the loop decides for all tasks when it is idle.
+        spared = self.grace().spared(list(filter(needs_cancellation, tasks))) if tasks and not self.has_heard else ()
+        for task in filter(needs_cancellation, tasks):
+            if task in spared:
+                self.cleaning.append((task, None))
+            else:
+                task.cancel_after_cleanup()
 
     def _report(self, main: Branch) -> BaseException | None:
         """Ends the function's scope, and returns its error."""

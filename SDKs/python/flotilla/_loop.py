@@ -180,6 +180,8 @@ class Branch(asyncio.Task[Any]):
     #: How many tasks have this one as their `cleans_for`.
     helpers = 0
     was_cancelled = False
+    #: A second cancellation waits for the cleanup of this task.
+    is_spared = False
     #: The task that has tried to cancel this one after the run's cancellation had ended it.
     _late_canceller: "Branch | None" = None
     #: The task that has passed this one to `asyncio.wait`, while it waits.
@@ -277,6 +279,9 @@ class Branch(asyncio.Task[Any]):
         return getattr(self, "_fut_waiter", None) if not self.has_heard and self.is_blocked else None
 
     def uncancel(self) -> int:
+        if self.is_spared and self.cancelling() == 1:
+            # The cancellation that waits takes over, so the task does not go on after a timeout of its own.
+            return 1
         remaining = super().uncancel()
         if remaining < self.owed:
             self.owed = 0
@@ -588,8 +593,15 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         """Whether a cancelled task needs another turn to end. anyio spins until it has, so this turn must not wait."""
         return False
 
-    def _cancel_cleaned_tasks(self) -> None:
-        waiting, self.cleaning = self.cleaning, []
+    def hold_cancellations(self, tasks: list[Branch]) -> set[Branch]:
+        """Returns those of the tasks that get a grace period, and are cancelled after it."""
+        return set()
+
+    def release_interruptions(self) -> None:
+        """Delivers the cancellations and timeouts that need not wait for cleanup any longer."""
+
+    def cleaning_tasks(self) -> set[Branch]:
+        """Returns the tasks that clean up after the run's cancellation, and those that wait for them."""
         # A cancellation would spread from a task to those that it waits for.
         spared = {branch for branch in self.branches.values() if not branch.done() and branch._is_cleaning_up()}
         left = list(spared)
@@ -599,12 +611,18 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
                 if watcher not in spared and not _is_interrupting_body(getattr(callback, "__self__", None)):
                     spared.add(watcher)
                     left.append(watcher)
+        return spared
+
+    def _cancel_cleaned_tasks(self) -> None:
+        waiting, self.cleaning = self.cleaning, []
+        spared = self.cleaning_tasks()
+        held = self.hold_cancellations([branch for branch, group in waiting if group is None and branch not in spared])
         for branch, group in waiting:
             if group is not None and not _is_interrupting_body(group):
                 continue
             if branch in spared:
                 self.cleaning.append((branch, group))
-            else:
+            elif branch not in held:
                 branch.cancel()
 
     def drain(self) -> bool:
@@ -613,6 +631,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         for rounds in range(_ROUNDS_MAX):
             if not ready and self.cleaning:
                 self._cancel_cleaned_tasks()
+            if not ready:
+                self.release_interruptions()
             if not ready or (rounds % 1_000 == 999 and self.awaits_cancellation()):
                 return True
             for _ in range(len(ready)):

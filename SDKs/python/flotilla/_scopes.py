@@ -144,7 +144,7 @@ async def _end_tasks_in(scope: Scope, execution: Execution, branch: Branch) -> N
 
         for task in tasks:
             task.add_done_callback(note_end)
-            execution.cancel_leftover(task)
+        execution.cancel_leftovers(tasks)
         await ended
 
 
