@@ -17,6 +17,9 @@ struct HandlerState {
     var waits: [Mailbox: RecordKey] = [:]
     /// The steps of handlers that the replay has left unclaimed, by their own names. The first new step fills it.
     var droppedSteps: [Substring: [RecordKey]]?
+
+    /// The handlers take no more messages, and some have yet to end. Their waits do not show that the function continues.
+    var isUnwinding: Bool { waits.isEmpty && !running.isEmpty && !isStopped }
 }
 
 /// The settings of a wait whose message goes to a handler.
@@ -133,7 +136,7 @@ extension RunExecution {
     /// Call this when the function is idle. If it has continued without a handler, the sender must not wait for its end.
     func rejectUnansweredUpdates() {
         guard state.withLock({ !$0.handlers.unanswered.isEmpty }), !isDryRun, !cancel.isMade, mismatch == nil,
-            laterRecord == nil,
+            laterRecord == nil, state.withLock({ !$0.handlers.isUnwinding }),
             state.withLock({ $0.scheduler.calls.members.contains { $1.kind == .wait && $1.traits.listens } })
         else { return }
         let failure = WorkflowFailure(WorkflowError(.rejected, "the handler was cancelled before it had finished"))
@@ -150,12 +153,19 @@ extension RunExecution {
 
     /// Call this before a new effect. Unchanged code has repeated all rejections by then.
     func checkRejectedHandlers(before call: RecordKey) throws {
-        for message in state.withLock({ $0.handlers.rejected.sorted() })
-        where state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.reply, message)) }) {
-            throw pause(
-                "the handler of \(message) has rejected it, and this code starts step \(call.key) instead",
-                remedy: "roll back, or guard the change with 'patched'",
-                accepting: "starts the call, although the sender has got a rejection")
+        let accepting = "starts the call, although the sender has got a rejection"
+        for message in state.withLock({ $0.handlers.rejected.sorted() }) {
+            if state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.reply, message)) }) {
+                throw pause(
+                    "the handler of \(message) has rejected it, and this code starts step \(call.key) instead",
+                    remedy: "roll back, or guard the change with 'patched'", accepting: accepting)
+            }
+            // A retry exempts the rejection, and removes the failure that had cancelled the handler.
+            if !recorded.isBaselineOfOperator, call.key.name.text.utf8.contains(message.handlerPrefix.utf8) {
+                throw pause(
+                    "\(message) was rejected before the retry, and its handler would start step \(call.key)",
+                    remedy: "let the handler throw for this update", accepting: accepting)
+            }
         }
     }
 

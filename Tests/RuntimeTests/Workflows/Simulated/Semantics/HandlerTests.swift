@@ -442,4 +442,35 @@ import Testing
         }
         #expect(world.effects.count { $0 == "hold" } <= 1 && !world.effects.contains("pay"))
     }
+
+    @Test("a retry pauses before it continues a rejected handler that was only waiting")
+    func retryAfterWaitingHandler() async throws {
+        let workflow = Semantics.workflow { context in
+            let isChecked = context.variable(false)
+            let handler = MessageHandler.on(Self.withdraw) { amount in
+                try await context.condition("checked") { isChecked.value }
+                try await world.step("pay", context)
+                return amount
+            }
+            do {
+                try await context.withHandlers([handler]) {
+                    try await world.step("check", context, seconds: 10, failures: 1)
+                    isChecked.set(true)
+                    try await context.waitForHandlers()
+                }
+            } catch {
+                try await context.sleep(for: .seconds(60))
+                throw error
+            }
+        }
+        try await play([workflow]) { simulation in
+            #expect(try await withdraw(5, simulation.node(1)) == "rejected 0")
+            await simulation.advance(by: .seconds(120))
+            try await simulation.control("run", .retry)
+            #expect(try await simulation.status(after: 30) == .paused)
+            #expect(!world.effects.contains("pay"))
+            _ = try await simulation.ask { try await $0.resumeAccepting("run") }
+            #expect(try await simulation.status() == .completed)
+        }
+    }
 }
