@@ -47,11 +47,13 @@ extension ShardProxy {
     func ask(_ request: ShardRequest, _ route: Route, about name: String) async throws(Problem) -> HTTPResponse {
         var likely = ProxyRoute.schedule(of: name).map(places) ?? []
         likely += places(of: name).filter { !likely.contains($0) }
+        // Only the shard that has signed a stream token accepts it.
+        let absent = route.need == .itsOwnToken && route.shard == .run ? [401, 404] : [404]
         var missing: [(shard: String, answer: OutgoingAnswer)] = []
         var doubt: Result<HTTPResponse, Problem>?
         for place in likely {
             switch await client(place).outcome(of: request) {
-            case .success(let answer) where answer.status == 404: missing.append((place, answer))
+            case .success(let answer) where absent.contains(answer.status): missing.append((place, answer))
             case .success(let answer):
                 guard answer.status == 503, request.isRepeatable else { return HTTPResponse(answer) }
                 doubt = doubt ?? .success(HTTPResponse(answer))
@@ -67,7 +69,7 @@ extension ShardProxy {
         let isDirect = request.method == "GET" || route.shard == .awakeable
         // Their 404 can also have been for something within the resource, such as a query.
         if !isDirect, !others.isEmpty { others += missing.map(\.shard) }
-        switch await search(isDirect ? request : request.lookUp(for: route), in: others, for: name) {
+        switch await search(isDirect ? request : request.lookUp(for: route), in: others, for: name, absent: absent) {
         case .success((let shard, let answer)?):
             if isDirect { return HTTPResponse(answer) }
             if let known = missing.first(where: { $0.shard == shard }) { return HTTPResponse(known.answer) }
@@ -78,8 +80,9 @@ extension ShardProxy {
     }
 
     /// Asks shards at the same time, and returns as soon as one has the resource.
+    /// - Parameter absent: the statuses with which a shard says that it lacks the resource.
     private func search(
-        _ request: ShardRequest, in places: [String], for name: String
+        _ request: ShardRequest, in places: [String], for name: String, absent: [Int]
     ) async -> Result<(shard: String, answer: OutgoingAnswer)?, Problem> {
         await withTaskGroup(of: Keyed<String, ShardClient.Outcome>.self) { group in
             for place in places { group.addTask { [self] in Keyed(place, await client(place).outcome(of: request)) } }
@@ -88,7 +91,7 @@ extension ShardProxy {
             for await outcome in group {
                 let place = outcome.key
                 switch outcome.value {
-                case .success(let answer) where answer.status == 404: break
+                case .success(let answer) where absent.contains(answer.status): break
                 case .success(let answer) where answer.status > 500 || [401, 403].contains(answer.status):
                     doubt = doubt ?? Problem(answer, from: place)
                 case .success(let answer): return .success((place, answer))

@@ -57,6 +57,18 @@ struct ShardProxyTests {
         #expect(loop.status == 508)
     }
 
+    @Test("a stream token finds a run outside its home shard, although the other shards reject it")
+    func streamToken() async throws {
+        let desk = try ProxyDesk("a", "b", "c")
+        let id = desk.name(in: "a")
+        desk.shards.put(id, in: "b")
+        for shard in ["a", "c"] { desk.shards.set(.locked, shard) }
+        let path = "/v1/workflows/\(id)/tokens/secret/stream"
+        #expect(await desk.ask("GET", path).value["shard"] == "b")
+        desk.shards.set(.locked, "b")
+        #expect(await desk.ask("GET", path).status == 401)
+    }
+
     // MARK: Faults
 
     @Test("a shard that is down leaves the others as they are")
