@@ -96,6 +96,7 @@ extension ForkRun: ReplicatedOperation {
         } else if start.input.isEmpty {
             throw Refused(.outdatedFork, "what '\(sourceKey.workflowID)' was started with has left memory; try again")
         }
+        if context.featureLevel >= FeatureLevel.release4 { try state.checkFormerIDs(of: key, before: source.execution) }
         var moment = try source.moment(of: origin.step, sourceKey, archive)
         // The archive lacks what later steps have written, so the fork runs them again.
         if readAt != 0, moment > readAt { moment = min(moment, source.firstStepAt(after: readAt)) }
@@ -348,5 +349,17 @@ extension Run {
             }
         }
         return later.min { $0 < $1 }?.key
+    }
+}
+
+extension WorkflowState {
+    /// A fork keeps its source's execution number, so readers would take a pruned run's executions for the fork's own.
+    fileprivate func checkFormerIDs(of key: RunKey, before execution: UInt64) throws(Refused) {
+        // The bound keeps the loop responsive.
+        for number in (0..<execution).dropFirst().prefix(1_000) {
+            let id = ExecutionID.text(key.workflowID.text, execution: number)
+            guard runs.contains(RunKey(key.namespace.text, id)) else { continue }
+            throw Refused(.conflict, "'\(id)' is left of an earlier run with the fork's ID; choose another ID")
+        }
     }
 }

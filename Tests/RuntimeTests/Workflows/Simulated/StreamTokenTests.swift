@@ -66,4 +66,25 @@ import Testing
             #expect(try await get(node.streamToken(for: "run").path, simulation).status == 200)
         }
     }
+
+    @Test("a fork cannot take the ID of a pruned run whose earlier executions it would show")
+    func forkOverPrunedRun() async throws {
+        let workflow = Semantics.workflow { context in
+            try await context.step("greet") { _ in try await context.emit("turn \(context.executionNumber)") }
+            if context.executionNumber == 1 { try await context.continueAsNew(0) }
+        }
+        try await play([workflow]) { simulation in
+            let node = try simulation.node(1)
+            try await simulation.submit(workflow, id: "other")
+            await simulation.advance(by: .seconds(2))
+            try await node.prune("other")
+            let error = await #expect(throws: WorkflowError.self) {
+                try await node.fork("run", from: "greet", id: "other")
+            }
+            #expect(error?.code == .conflict)
+            try await node.prune("other~1")
+            try await node.fork("run", from: "greet", id: "other")
+            #expect(try await node.stream(of: "other", as: String.self).reduce([]) { $0 + [$1.value] } == ["turn 2"])
+        }
+    }
 }
