@@ -124,6 +124,26 @@ def test_a_failed_step_is_forked_and_retried(node: BlockingNode, page: Browser) 
     assert not page.texts(".row [data-status=failed]")
 
 
+def test_a_fork_begins_in_the_execution_that_the_viewer_has_chosen(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.chat, 1, id="chat")
+    eventually(lambda: run.describe()["waits"])
+    visit(page, "chat")
+    page.click("speak")
+    page.click("Fork from here", ".row button")
+    page.call("Input.insertText", text="first turn")
+    run.signal(runs.more, 2)
+    eventually(lambda: (state := run.describe())["input"] == 2 and state["waits"])
+    confirm(page, "Fork")
+    assert node.get_run("first turn").describe()["input"] == 1
+
+
+def test_the_text_events_of_an_agent_are_joined(node: BlockingNode, page: Browser) -> None:
+    node.start(runs.chat, 7, id="joined")
+    visit(page, "joined")
+    page.click("speak")
+    page.sees("Turn 7.", ".emitted")
+
+
 def test_a_difference_is_accepted_only_after_a_confirmation(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.shipment, id="shipment")
     eventually(lambda: run.describe()["waits"])

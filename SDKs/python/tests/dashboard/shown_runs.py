@@ -28,6 +28,12 @@ async def ask(tokens: int) -> str:
 
 
 @flotilla.step
+async def speak(turn: int) -> None:
+    for text in "Turn ", f"{turn}.":
+        await flotilla.emit({"type": "text", "text": text})
+
+
+@flotilla.step
 async def charge() -> str:
     if deployed["card"] == "declined":
         raise ValueError("the card is declined")
@@ -84,4 +90,10 @@ async def countdown(left: int) -> None:
         await flotilla.continue_as_new(left - 1)
 
 
-WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown]
+@flotilla.workflow
+async def chat(turn: int) -> None:
+    await speak(turn)
+    await flotilla.continue_as_new(await more.receive())
+
+
+WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown, chat]

@@ -21,6 +21,13 @@ export function actions(run) {
   return [...told.map((kind) => button(capital(kind), () => tell(run, kind))), ...["pause", "cancel", "terminate"].map((verb) => controlButton(run, verb))];
 }
 
+/// A dialog can stay open while its run continues as new, or while another run takes the ID.
+async function current(run) {
+  const { workflow } = await get(path("workflows", run.id, "history") + "?limit=1");
+  if (workflow.run !== run.run) throw new Error(`Another run has taken the ID ${run.id}.`);
+  return workflow;
+}
+
 export function controlButton(run, verb) {
   const [isFor, says] = controls[verb];
   return isFor(run) && may(`POST /v1/workflows/{id}/${verb}`) && button(capital(verb), () => control(run, verb, says));
@@ -32,6 +39,7 @@ export const acceptButton = (run, effect) => may("POST /v1/workflows/{id}/resume
   says: [effect, " The run continues with the deployed code, including differences that are not reported yet. This cannot be undone."],
   verb: "Accept and resume",
   async run() {
+    await current(run);
     const { id, status } = await ask("POST", path("workflows", run.id, "resume"), { body: object({ accept: "true" }) });
     return `${id} is ${status}.`;
   },
@@ -44,6 +52,7 @@ const control = (run, verb, says) => offer({
   verb: capital(verb),
   async run({ reason }) {
     const body = reason ? object({ reason: JSON.stringify(reason) }) : undefined;
+    await current(run);
     const { id, status } = await ask("POST", path("workflows", run.id, verb), { body });
     return verb === "cancel" && status === "running" ? `Requested cancellation of ${id}.` : `${id} is ${status}.`;
   },
@@ -88,13 +97,14 @@ async function lastTold(run, kind) {
 export const forkFrom = (run, event) => may("POST /v1/workflows/{id}/fork") && button("Fork from here", () => fork(run, event));
 
 const fork = (run, event) => offer({
-  title: `Fork ${run.id} from ${event.name}`,
+  title: `Fork ${run.id} from ${event.name}${event.occurrence ? ` #${event.occurrence}` : ""}`,
   says: `Starts a new run from this run's history before '${event.name}'. This run is unchanged.`,
   fields: [{ name: "id", label: "ID of the new run", hint: "Leave it empty to generate an ID." }],
   verb: "Fork",
   async run({ id }) {
     const from = `${event.name}#${event.occurrence}`;
-    const made = await ask("POST", path("workflows", run.id, "fork"), { body: object({ from: JSON.stringify(from), id: id && JSON.stringify(id) }) });
+    const source = (await current(run)).execution === run.execution ? run.id : `${run.id}~${run.execution}`;
+    const made = await ask("POST", path("workflows", source, "fork"), { body: object({ from: JSON.stringify(from), id: id && JSON.stringify(id) }) });
     return [made.id, " runs. ", runLink(made.id, "Open")];
   },
 });

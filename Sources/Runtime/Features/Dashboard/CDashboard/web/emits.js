@@ -28,7 +28,9 @@ export const emits = (row, view) => written(row).map((series) => {
   const all = found.filter((record) => record?.value !== undefined).map((record) => record.value);
   const isClosed = series.isStream && all.at(-1)?.$closed === true;
   const values = isClosed ? all.slice(0, -1) : all;
-  const isText = series.isStream && values.length > 1 && values.every((value) => typeof value === "string");
+  // The agent adapters wrap each piece of an answer.
+  const pieces = values.map((value) => (value?.type === "text" ? value.text : value));
+  const isText = series.isStream && values.length > 1 && pieces.every((piece) => typeof piece === "string");
   const dropped = found.filter((record) => record?.isDropped).length;
   const failed = found.find((record) => record?.problem);
   return h(retractedAt ? "div.block.retracted" : "div.block", { "data-key": key },
@@ -39,7 +41,7 @@ export const emits = (row, view) => written(row).map((series) => {
       dropped > 0 && h("span.pill", null, `${dropped.toLocaleString()} dropped`),
       start > 0 && button("Show earlier values", () => change({ first: earlier(events, start) })),
       isText && checkbox("Join as text", block.joins, (joins) => change({ joins }))),
-    values.length > 0 && h("pre.emitted", { tabindex: 0 }, isText && block.joins ? values.join("") : values.map((value) => text(value)).join("\n")),
+    values.length > 0 && h("pre.emitted", { tabindex: 0 }, isText && block.joins ? pieces.join("") : values.map((value) => text(value)).join("\n")),
     (failed || !found[0]) && pending(failed));
 });
 
