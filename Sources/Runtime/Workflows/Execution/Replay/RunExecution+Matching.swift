@@ -255,7 +255,8 @@ extension RunExecution {
                 accepting: "gives each call its own record, so that the other call runs")
         case .usurped(let record):
             throw pause(
-                "an added call has continued the unfinished step \(record.key), and used the idempotency key of this call",
+                "another call has continued the unfinished step \(record.key), and used the idempotency key of this call; "
+                    + "the code loops over a set, or calls were added or reordered",
                 remedy: "check the effects of both calls", accepting: "makes this call with a new key")
         }
     }

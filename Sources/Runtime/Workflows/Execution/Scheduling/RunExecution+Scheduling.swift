@@ -152,7 +152,7 @@ extension RunExecution {
         state.withLock { state in
             guard
                 !state.unclaimed.isEmpty || state.matcher.hasDoubts || state.positionOfLaterWait != nil
-                    || !state.newBranchErrors.isEmpty,
+                    || !state.newBranchErrors.isEmpty || !state.handlers.rejected.isEmpty,
                 !state.claims.startedCalls.contains(call),
                 call.kind != .sleep || recorded.timers[call.key] == nil
             else { return nil }
