@@ -7,6 +7,7 @@ from typing import Annotated
 from uuid import UUID
 
 from fastapi import Body, FastAPI, Request
+from fastapi.exceptions import RequestValidationError
 from fastapi.responses import FileResponse, JSONResponse
 from fastapi.staticfiles import StaticFiles
 
@@ -57,5 +58,16 @@ def create_app(data: str, origins: list[str]) -> FastAPI:
     @app.exception_handler(flotilla.WrongState)
     async def refuse(request: Request, error: Exception) -> JSONResponse:
         return JSONResponse({"detail": str(error)}, 404 if isinstance(error, flotilla.NotFound) else 409)
+
+    @app.exception_handler(flotilla.Unavailable)
+    @app.exception_handler(flotilla.Overloaded)
+    @app.exception_handler(flotilla.Stopped)
+    async def postpone(request: Request, error: Exception) -> JSONResponse:
+        return JSONResponse({"detail": str(error)}, 503)
+
+    @app.exception_handler(RequestValidationError)
+    async def reject(request: Request, error: RequestValidationError) -> JSONResponse:
+        # FastAPI's own answer repeats the input, and cannot encode a lone surrogate.
+        return JSONResponse({"detail": error.errors()[0]["msg"]}, 422)
 
     return app

@@ -16,10 +16,10 @@ async function put(path, body) {
   const request = { method: "PUT", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
   for (; ; await pause()) {
     const response = await fetch(`/chats/${encodeURIComponent(chat)}${path}`, request).catch(() => null);
-    const result = await response?.json().catch(() => undefined);
-    if (result === undefined || response.status >= 500) continue;
-    if (response.ok) return result;
-    throw new Error(result.detail[0].msg ?? result.detail);
+    if (!response || [502, 503, 504].includes(response.status)) continue;
+    const result = await response.json().catch(() => undefined);
+    if (!response.ok) throw new Error(result?.detail ?? `The server has answered with status ${response.status}.`);
+    if (result !== undefined) return result;
   }
 }
 
@@ -94,5 +94,8 @@ form.onsubmit = async (event) => {
   form.reset();
   input.focus();
 };
-addEventListener("unhandledrejection", ({ reason }) => add("failure", reason.message));
+addEventListener("unhandledrejection", (event) => {
+  event.preventDefault();
+  add("failure", event.reason.message);
+});
 follow();
