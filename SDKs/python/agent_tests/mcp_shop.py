@@ -15,6 +15,8 @@ RESULTS = {
 
 if __name__ == "__main__":
     for request in map(json.loads, sys.stdin):
+        if request["method"] == "tools/call" and "exit" in sys.argv:
+            break
         if "id" in request:
             result = RESULTS.get(request["method"])
             reply = {"result": result} if result else {"error": {"code": -32601, "message": "Method not found"}}

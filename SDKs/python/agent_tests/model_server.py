@@ -24,6 +24,8 @@ class ModelServer(ThreadingHTTPServer):
         self.failures: list[tuple[int, dict[str, str]]] = []
         #: The number of streams that end cleanly, but without a finish reason.
         self.unfinished = 0
+        #: The last bytes of those streams.
+        self.tail = b""
         #: The next streamed answer stops after its first word, until the client goes away.
         self.stalls = False
         #: The connection of that answer.
@@ -87,7 +89,8 @@ class _Handler(BaseHTTPRequestHandler):
         """The Responses API reasons and calls the first tool, and then answers with its result."""
         last, common = request["input"][-1], {"id": "item", "status": "completed"}
         events: list[dict[str, Any]] = []
-        if "output" in last:
+        if "output" in last or not request.get("tools"):
+            last = {"output": "Done: "} | last
             text = {"type": "output_text", "text": last["output"], "annotations": []}
             output = [common | {"type": "message", "role": "assistant", "content": [text]}]
             events.append({"type": "response.output_text.delta", "delta": last["output"]})
@@ -95,13 +98,20 @@ class _Handler(BaseHTTPRequestHandler):
             call = {"type": "function_call", "name": request["tools"][0]["name"], "arguments": "{}", "call_id": "call"}
             output = [{"type": "reasoning", "id": "thought", "summary": [], "encrypted_content": "x"}, common | call]
         response = {"id": "response", "object": "response", "status": "completed", "output": output}
+        response |= {"created_at": 1, "model": request["model"]}
         if not request.get("stream"):
             self._begin(200, "application/json", {})
             self.wfile.write(json.dumps(response).encode())
             return
         self._begin(200, "text/event-stream", {})
-        for event in *events, {"type": "response.completed", "response": response}:
-            self.wfile.write(f"data: {json.dumps(event)}\n\n".encode())
+        events.insert(0, {"type": "response.created", "response": response | {"status": "in_progress", "output": []}})
+        if self.server.unfinished:
+            self.server.unfinished -= 1
+        else:
+            events.append({"type": "response.completed", "response": response})
+        for number, event in enumerate(events):
+            place = {"sequence_number": number, "item_id": "item", "output_index": 0, "content_index": 0}
+            self.wfile.write(f"data: {json.dumps(event | place)}\n\n".encode())
 
     def _answer(self, request: dict[str, Any], reply: dict[str, Any]) -> None:
         head = {"id": uuid.uuid4().hex, "created": 1, "model": request["model"]}
@@ -130,6 +140,7 @@ class _Handler(BaseHTTPRequestHandler):
                 return
         if self.server.unfinished:
             self.server.unfinished -= 1
+            self.wfile.write(self.server.tail)
             return
         send(end | {"delta": {}}, **usage)
         self.wfile.write(b"data: [DONE]\n\n")

@@ -7,12 +7,13 @@ import threading
 from pathlib import Path
 from typing import Any
 
+import agents
 import pytest
 from langchain_openai import ChatOpenAI
-from pydantic_ai import Agent
-from pydantic_ai.models.openai import OpenAIChatModel
 
 import flotilla
+import test_openai_agents as runners
+import test_pydantic_ai as typed
 from flotilla.agents import ApprovalRequest, Text, ToolCall, ToolResult, answer, events
 from flotilla.langgraph import model
 from flotilla.pydantic_ai import Durability
@@ -222,27 +223,35 @@ async def test_a_replay_in_another_order_gives_each_question_its_answer(shop: An
     assert len(server.requests) == 3
 
 
-async def test_a_provider_need_not_send_a_finish_reason(shop: Any, server: ModelServer) -> None:
-    server.unfinished = 1
-    assert (await result_of(shop(), "hello"), len(server.requests)) == ("Done: ", 1)
+@pytest.mark.parametrize("tail", [b"", b'data: {"id": "x", "cho\n\n'])
+async def test_a_stream_that_ends_early_is_retried(shop: Any, tail: bytes, server: ModelServer) -> None:
+    server.unfinished, server.tail = 1, tail
+    assert (await result_of(shop(), "hello"), len(server.requests)) == ("Done: ", 2)
 
 
 @pytest.mark.parametrize("name", SHOPS)
-async def test_a_stream_without_a_required_finish_reason_is_retried(
-    name: str, server: ModelServer, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_the_error_names_the_option_for_a_server_without_finish_reasons(name: str, server: ModelServer) -> None:
+    server.unfinished = 100
+    with pytest.raises(flotilla.RunFailed, match="require_finish_signal=False"):
+        await result_of(SHOPS[name](), "hello")
     if name == "openai-agents":
-        monkeypatch.setattr("agents.models.chatcmpl_helpers.ChatCmplHelpers.is_openai", lambda client: True)
-        ask = SHOPS[name]()
+        ask = runners.output(runners.shop().clone(model=runners.model("mock", require_finish_signal=False)))
     elif name == "langgraph":
-        ask = (model(ChatOpenAI(model="mock", require_finish_signal=True)) | (lambda each: each.content)).ainvoke
+        ask = (model(ChatOpenAI(model="mock", require_finish_signal=False)) | (lambda each: each.content)).ainvoke
     else:
-        chat = OpenAIChatModel("mock", profile={"openai_chat_streaming_requires_finish_reason": True})
-        agent = Agent(chat, name="shop", capabilities=[Durability()])
+        ask = typed.output(typed.shop(Durability(require_finish_signal=False)))
+    assert await result_of(ask, "hello") == "Done: "
 
-        async def ask(script: str) -> str:
-            return (await agent.run(script)).output
 
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_stream_of_the_responses_api_needs_its_last_event(name: str, server: ModelServer) -> None:
+    if name == "openai-agents":
+        inner = agents.OpenAIProvider(use_responses=True).get_model("mock")
+        ask = runners.output(runners.shop().clone(model=runners.model(inner)))
+    elif name == "langgraph":
+        ask = (model(ChatOpenAI(model="mock", use_responses_api=True)) | (lambda each: str(each.text))).ainvoke
+    else:
+        ask = typed.output(typed.shop(), model="openai-responses:mock")
     server.unfinished = 1
     assert (await result_of(ask, "hello"), len(server.requests)) == ("Done: ", 2)
 

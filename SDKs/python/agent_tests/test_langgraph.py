@@ -14,7 +14,7 @@ from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode, ToolRuntime, tools_condition
 from langgraph.runtime import get_runtime
 from langgraph.store.memory import InMemoryStore
-from langgraph.types import Command, RetryPolicy, interrupt
+from langgraph.types import Command, RetryPolicy, TimeoutPolicy, interrupt
 from pydantic import BaseModel
 
 import flotilla
@@ -243,3 +243,17 @@ async def test_a_node_may_reuse_the_id_of_a_call(pay: Any) -> None:
 
 async def test_a_replay_in_another_order_gives_each_call_its_result(pay: Any) -> None:
     assert await replayed_in_reverse(pay.ainvoke, "A", "B") == {"A": "A:1", "B": "B:2"}
+
+
+async def test_the_jitter_of_with_retry_replays(server: ModelServer) -> None:
+    server.failures = [(400, {})]
+    assert await result_of((chat().with_retry() | (lambda each: each.content)).ainvoke, "hello") == "Done: "
+
+
+async def test_an_idle_timeout_uses_the_time_of_the_workflow() -> None:
+    async def node(state: Any) -> None:
+        await flotilla.sleep(200)
+
+    graph = StateGraph(dict).add_node(node, timeout=TimeoutPolicy(idle_timeout=90)).add_edge(START, "node").compile()
+    with pytest.raises(flotilla.RunFailed, match="NodeTimeoutError"):
+        await result_of(lambda _: graph.ainvoke({}))

@@ -98,13 +98,13 @@ async def test_the_error_function_gets_a_tools_own_error() -> None:
     assert await result_of(output(shop(tools=[lookup])), "lookup") == "Done: KeyError('A1')"
 
 
-async def test_a_cancellation_that_becomes_text_still_stops_the_agent(server: ModelServer) -> None:
+async def test_a_cancellation_stops_the_plain_runner_too(server: ModelServer) -> None:
     @flotilla.step(retry=flotilla.Retry(1, cancel_with_run=True))
     async def wait() -> None:
         await flotilla.checkpoint("waiting", True)
         await flotilla.sleep(600)
 
-    agent = shop(tools=[agents.function_tool(wait)])
+    agent = shop(tools=[tool(wait)])
     async with started(lambda script: agents.Runner.run(agent, script), "wait") as handle:
         await handle.checkpoint("waiting")
         await handle.cancel()

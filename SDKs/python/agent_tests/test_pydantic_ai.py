@@ -15,7 +15,7 @@ import flotilla
 import mcp_shop
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import ModelServer
-from shops import echo, refusal_of, result_of, started
+from shops import echo, events_of, refusal_of, result_of, started
 
 pytestmark = pytest.mark.flotilla
 MODEL = "openai-chat:mock"
@@ -135,3 +135,18 @@ async def test_what_a_replay_would_repeat_is_refused(server: ModelServer) -> Non
     with pytest.raises(flotilla.RunFailed, match="cannot be added at runtime"):
         await result_of(output(shop(), toolsets=[FunctionToolset([refund])]))
     assert server.requests == []
+
+
+@pytest.mark.parametrize("name", ["stock", "shop_stock"])
+async def test_a_lost_mcp_server_leaves_an_outcome_unknown_by_either_name_of_its_tool(name: str) -> None:
+    mcp = MCPToolset(StdioTransport(sys.executable, [mcp_shop.__file__, "exit"], keep_alive=False), id="mcp")
+    agent = shop(Durability(tools={name: ToolOptions(at_most_once=True)}), toolsets=[mcp.prefixed("shop")])
+    with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+        await result_of(output(agent), "shop_stock")
+
+
+async def test_an_inline_tool_with_a_prefix_emits_its_events() -> None:
+    toolset = FunctionToolset([refund], id="till").prefixed("till")
+    agent = shop(Durability(tools={"refund": ToolOptions(inline=True)}), toolsets=[toolset])
+    async with started(output(agent), "till_refund") as run:
+        assert [each.result for each in await events_of(run, flotilla.agents.ToolResult)] == ["refunded"]

@@ -25,7 +25,7 @@ from ._encoding import Duration
 from ._execution import in_workflow, required
 from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, _langgraph_hooks, approval, text_writer
-from .agents._calls import Options, call_tool, record, refuse
+from .agents._calls import Options, call_tool, refuse, request_model
 from .agents._langgraph_nodes import RUNTIME, once
 from .agents._replay import digest
 from .agents._retries import for_model
@@ -96,6 +96,13 @@ def _content(message: Any) -> object:
     return [block | {"id": None} if isinstance(block, dict) else block for block in message.content]
 
 
+def _strict(chat: M) -> M:
+    """Requires a finish reason from any server of OpenAI's protocols. Other models may have no such signal."""
+    if chat.require_finish_signal is None and any(base.__name__ == "BaseChatOpenAI" for base in type(chat).__mro__):
+        return chat.model_copy(update={"require_finish_signal": True})
+    return chat
+
+
 def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
     """Returns a copy of a chat model whose requests are steps. Without `stream`, they emit no text."""
     if not isinstance(inner, BaseChatModel):
@@ -115,14 +122,14 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                 # langchain-openai warns about each structured answer that it streams.
                 handlers: list[Any] = [tokens] if stream and "response_format" not in kwargs else []
                 manager = AsyncCallbackManagerForLLMRun(run_id=uuid.uuid4(), handlers=handlers, inheritable_handlers=[])
-                result = await base._agenerate_with_cache(self, messages, stop, manager, **kwargs)
+                result = await base._agenerate_with_cache(_strict(self), messages, stop, manager, **kwargs)
                 if stream and not tokens.has_streamed:
                     write(result.generations[0].text)
             answers = [message_to_dict(each.message) for each in result.generations]
             return to_jsonable_python({"messages": answers, "details": result.llm_output})
 
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])
-        recorded = await once(ensure_config(), "model", identity, lambda _: record("model", request, options, identity))
+        recorded = await once(ensure_config(), "model", identity, lambda _: request_model(request, options, identity))
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
         generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]

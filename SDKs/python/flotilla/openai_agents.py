@@ -8,12 +8,15 @@ import functools
 import json
 import typing
 from collections.abc import AsyncIterator, Callable
+from contextvars import ContextVar
 from typing import Any, TypeVar, overload
 
 import agents
 from agents import Agent, FunctionTool, Model, ModelResponse, RunResult, Usage
 from agents.mcp import MCPServer
+from agents.models.chatcmpl_stream_handler import ChatCmplStreamHandler
 from agents.models.fake_id import FAKE_RESPONSES_ID
+from agents.run import AgentRunner
 from agents.tool import _FailureHandlingFunctionToolInvoker, maybe_invoke_function_tool_failure_error_function
 from agents.tool_context import ToolContext
 from agents.usage import _response_usage_to_usage, _usage_delta
@@ -26,12 +29,13 @@ from ._error_classes import causes
 from ._execution import in_workflow
 from ._guard import allow_io
 from ._logging import is_replaying
-from ._steps import Retry, Step
+from ._steps import Retry
 from ._workflows import current_run
 from .agents import MODEL_RETRY, ToolCall, approval, text_writer
-from .agents._calls import Options, call_tool, record, refuse
+from .agents._agent_runs import agent_run
+from .agents._calls import Options, call_tool, record, refuse, request_model
 from .agents._replay import count, digest
-from .agents._retries import for_model
+from .agents._retries import for_model, unfinished
 from .errors import FlotillaError, WorkflowCodeError
 
 __all__ = ["mcp_server", "model", "run", "session", "tool"]
@@ -77,6 +81,19 @@ async def run(agent: Agent[Any], input: Any, *, approval_timeout: Duration | Non
         await asyncio.gather(*map(ask, result.interruptions))
 
 
+_run = AgentRunner.run
+
+
+@functools.wraps(_run)
+async def _run_checked(*args: Any, **kwargs: Any) -> RunResult:
+    """The SDK starts the delegates of `as_tool` itself, and not through `run`."""
+    async with agent_run() if in_workflow() else contextlib.nullcontext():
+        return await _run(*args, **kwargs)
+
+
+AgentRunner.run = _run_checked  # type: ignore[method-assign]
+
+
 def _check_agent(agent: object, override: object, seen: set[int]) -> None:
     if not isinstance(agent, Agent) or id(agent) in seen:
         return
@@ -96,10 +113,10 @@ def _check_agent(agent: object, override: object, seen: set[int]) -> None:
 
 def _check_tool(given: agents.Tool) -> None:
     if isinstance(given, FunctionTool):
-        if isinstance(given.on_invoke_tool, _Invoker) or isinstance(getattr(given, "__wrapped__", None), Step):
+        if isinstance(given.on_invoke_tool, _Invoker):
             return
         if not given._is_agent_tool and not (given._mcp_server_ref and hasattr(given._mcp_server_ref(), _DURABLE)):
-            refuse(f"every replay would repeat tool '{given.name}'; wrap it in flotilla.openai_agents.tool")
+            refuse(f"tool '{given.name}' is not durable; wrap it in flotilla.openai_agents.tool")
     elif isinstance(given, _LOCAL_TOOLS) or getattr(given, "executor", None):
         refuse(f"every replay would repeat the calls of a {type(given).__name__}; use a function tool instead")
 
@@ -114,9 +131,26 @@ def _parsed(arguments: str) -> object:
 # Models
 
 
-def model(inner: Model | str, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> Model:
-    """Returns a model whose requests are steps. Without `stream`, they are not streamed and emit no text."""
-    return _Model(inner, Options(for_model(retry, agents.AgentsException)), stream)
+def model(
+    inner: Model | str, /, *, retry: Retry = MODEL_RETRY, stream: bool = True, require_finish_signal: bool = True
+) -> Model:
+    """Returns a model whose requests are steps. Without `stream`, they are not streamed and emit no text.
+
+    With `require_finish_signal`, a stream that ends without a finish reason is retried.
+    """
+    return _Model(inner, Options(for_model(retry, agents.AgentsException)), stream, require_finish_signal)
+
+
+_requires_finish = ContextVar("flotilla.requires_finish", default=False)
+_handle_stream = vars(ChatCmplStreamHandler)["handle_stream"].__func__
+
+
+def _handle_stream_checked(*args: Any, **kwargs: Any) -> Any:
+    """The SDK requires a finish reason only from OpenAI's own address, and has no setting for that."""
+    return _handle_stream(*args, **kwargs | ({"require_finish_reason": True} if _requires_finish.get() else {}))
+
+
+ChatCmplStreamHandler.handle_stream = classmethod(_handle_stream_checked)  # type: ignore[method-assign, assignment]
 
 
 def _identity(input: Any) -> str:
@@ -130,8 +164,8 @@ def _identity(input: Any) -> str:
 
 
 class _Model(Model):
-    def __init__(self, inner: Model | str, options: Options, streams: bool) -> None:
-        self._given, self._options, self._streams = inner, options, streams
+    def __init__(self, inner: Model | str, options: Options, streams: bool, requires_finish: bool) -> None:
+        self._given, self._options, self._streams, self._requires_finish = inner, options, streams, requires_finish
         self.model = inner if isinstance(inner, str) else getattr(inner, "model", None)
 
     @functools.cached_property
@@ -167,19 +201,20 @@ class _Model(Model):
             except agents.ModelBehaviorError as error:
                 # This class is otherwise not retried.
                 if "before receiving a finish_reason" in error.message:
-                    raise ConnectionError(error.message) from None
+                    raise ConnectionError(unfinished("flotilla.openai_agents.model")) from None
                 raise
             # The next request sends only the fields that are set.
             output = [item.to_dict(mode="json", warnings=False) for item in response.output]
             return {**vars(response), "output": output, "usage": _USAGE.dump_python(response.usage, mode="json")}
 
         identity = _identity(kwargs["input"] if "input" in kwargs else args[1])
-        recorded = await record("model", request, self._options, identity)
+        recorded = await request_model(request, self._options, identity)
         # The client library does not validate either, and providers differ in details.
         output = responses.Response.construct(output=recorded["output"]).output
         return ModelResponse(**recorded | {"output": output, "usage": _USAGE.validate_python(recorded["usage"])})
 
     async def _streamed(self, *args: Any, **kwargs: Any) -> ModelResponse:
+        _requires_finish.set(self._requires_finish)
         last, items = None, []
         stream: AsyncIterator[Any] = self._inner.stream_response(*args, **kwargs)
         async with text_writer() as write:

@@ -1,9 +1,11 @@
 """Durable agents of pydantic-ai. The agent's loop is workflow code, and model requests and tool calls are steps."""
 
 import asyncio
+import contextlib
 import copy
 import dataclasses
 import functools
+import re
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
@@ -21,7 +23,7 @@ from pydantic_ai import (
 )
 from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import EventStreamHandler
-from pydantic_ai.exceptions import ApprovalRequired, CallDeferred
+from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError
 from pydantic_ai.models import Model
 from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
 from pydantic_ai.usage import RunUsage
@@ -34,14 +36,18 @@ from ._messages import awakeable
 from ._records import now, sleep
 from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, approval, text_writer
-from .agents._calls import Body, Options, call_tool, record, refuse
+from .agents._agent_runs import agent_run, interrupted
+from .agents._calls import Body, Options, call_tool, record, refuse, request_model
 from .agents._replay import digest, stable_id
-from .agents._retries import for_model
+from .agents._retries import for_model, unfinished
 from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
 
 __all__ = ["Durability", "ToolOptions"]
 
 ToolOptions = Options
+
+#: pydantic-ai keeps only the text of a tool's timeout, and of an MCP request that got no answer.
+_UNANSWERED = re.compile(r"Timed out after \S+ seconds\.|Request 'tools/call' timed out|Connection closed")
 
 #: A tool's own copy of the run's usage, which tells its delegates' requests from those of parallel tools.
 _usage: ContextVar[RunUsage | None] = ContextVar("flotilla.usage", default=None)
@@ -83,7 +89,17 @@ def _identity(history: list[messages.ModelMessage]) -> str:
     )
 
 
+def _declared_name(ctx: RunContext[Any], name: str) -> str:
+    """Returns the name that a function tool has without prefixes and renaming."""
+    tool: Any = (getattr(ctx.tool_manager, "tools", None) or {}).get(name)
+    while hasattr(tool, "source_tool"):
+        tool = tool.source_tool
+    return getattr(tool, "original_name", None) or name
+
+
 class _Backend(durable.JournalCallableOperationBackend[Options]):
+    tools: Mapping[str, Options]
+
     async def execute(
         self, *, operation_id: object, name: str, body: Body, cache_key: tuple[Any, ...], config: Options
     ) -> object:
@@ -91,7 +107,7 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
             return await self._call_tool(cache_key[0], cache_key[2], body, config)
         if isinstance(operation_id, durable.ModelRequestId):
             identity = name.partition("__model.")[0], _identity(cache_key[1])
-            return await record("model", lambda: _detached(body), config, identity)
+            return await request_model(lambda: _detached(body), config, identity)
         return await record(name, lambda: _detached(body), config)
 
     async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:
@@ -99,6 +115,8 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
             before = copy.deepcopy(ctx.usage)
             _usage.set(usage := copy.deepcopy(before))
             outcome = await _detached(body)
+            if options.at_most_once and outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):
+                raise interrupted(name)
             return (
                 outcome
                 if usage == before
@@ -107,6 +125,9 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
 
         arguments = ctx._tool_call.args_as_dict() if ctx._tool_call else None
         call = ToolCall(ctx.tool_call_id or "", ctx._tool_call.tool_name if ctx._tool_call else name, arguments)
+        if call.name != name and not self.tools.get(call.name, options).inline:
+            # The model knows the tool of a prefixed or renamed toolset by another name.
+            options = self.tools.get(call.name, options)
         return await call_tool(call, counted, options, _shown, ctx.deps)
 
     def execution_attempt(self) -> int:
@@ -128,6 +149,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
 
     `retry` is the policy of model requests. Without `stream`, they are not streamed and emit no text. `tools` has
     options by tool name. Without `approvals`, the application handles calls that require one.
+    With `require_finish_signal`, a stream that ends without a finish reason is retried.
     """
 
     engine_spec = durable.DurabilityEngineSpec(
@@ -153,6 +175,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         *,
         retry: Retry = MODEL_RETRY,
         stream: bool = True,
+        require_finish_signal: bool = True,
         tools: Mapping[str, ToolOptions] | None = None,
         approvals: bool = True,
         approval_timeout: Duration | None = None,
@@ -163,6 +186,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         super().__init__(models=models, event_stream_handler=event_stream_handler, name=name)
         self._model_options = Options(for_model(retry, *durable.NON_RETRYABLE_ERRORS))
         self._streams, self._tools = stream, dict(tools or {})
+        self._requires_finish = require_finish_signal
         self._asks, self._approval_timeout = approvals, approval_timeout
 
     @property
@@ -174,7 +198,9 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         config = durable.RoleBasedOperationConfig(
             model=self._model_options, event=plain, capability=plain, tool=plain, resolve_tool=self._options_of
         )
-        return _Backend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
+        backend = _Backend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
+        backend.tools = self._tools
+        return backend
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: Any) -> Any:
         if not in_workflow():
@@ -216,7 +242,8 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         execute = functools.partial(
             super().wrap_tool_execute, ctx, call=call, tool_def=tool_def, args=args, handler=handler
         )
-        if not in_workflow() or not (tool_def.durable is False or self._tools.get(call.tool_name, Options()).inline):
+        options = self._tools.get(_declared_name(ctx, call.tool_name), Options())
+        if not in_workflow() or not (tool_def.durable is False or options.inline):
             return await execute()
         started = ToolCall(call.tool_call_id, call.tool_name, call.args_as_dict())
         return await call_tool(
@@ -273,6 +300,13 @@ class Durability(durable.BaseDurabilityCapability[Any]):
     def _model_stream_event_handler(self) -> EventStreamHandler[Any] | None:
         return self._emit_text if self._streams else self._event_stream_handler
 
+    def _completed_stream_result(self, params: Any, model: Model, streamed: Any, response: Any, start: Any) -> Any:
+        # pydantic-ai fills in the missing finish reason of a chat completion.
+        is_cut = response.state == "incomplete" or not getattr(streamed, "_has_finish_reason", True)
+        if is_cut and self._requires_finish and not streamed.cancelled:
+            raise ModelConnectionError(model_name=model.model_name, message=unfinished("Durability"), phase="read")
+        return super()._completed_stream_result(params, model, streamed, response, start)
+
     async def _emit_text(self, ctx: RunContext[Any], stream: AsyncIterable[messages.AgentStreamEvent]) -> None:
         async def tapped() -> AsyncIterator[messages.AgentStreamEvent]:
             async for event in stream:
@@ -310,9 +344,17 @@ _iterate = Agent.iter
 @functools.wraps(_iterate)
 def _iterate_checked(agent: Agent[Any, Any], /, *args: Any, **kwargs: Any) -> Any:
     """The guard against I/O would miss a request on a connection that a durable agent has left open."""
-    if in_workflow() and Durability.from_agent(agent) is None:
+    if not in_workflow():
+        return _iterate(agent, *args, **kwargs)
+    if Durability.from_agent(agent) is None:
         refuse(f"agent '{agent.name}' is not durable; create it with capabilities=[flotilla.pydantic_ai.Durability()]")
-    return _iterate(agent, *args, **kwargs)
+    return _as_agent_run(_iterate(agent, *args, **kwargs))
+
+
+@contextlib.asynccontextmanager
+async def _as_agent_run(iteration: Any) -> AsyncIterator[Any]:
+    async with agent_run(), iteration as run:
+        yield run
 
 
 Agent.iter = _iterate_checked  # type: ignore[method-assign, assignment]

@@ -11,6 +11,7 @@ from .._records import checkpoint, uuid
 from .._runs import Run
 from .._session import path
 from ..errors import NotFound, Rejected, TimedOut
+from ._agent_runs import noting, proceed
 from ._events import ApprovalAnswer, ApprovalRequest, events
 from ._replay import digest
 
@@ -22,6 +23,12 @@ async def approval(
 ) -> ApprovalAnswer:
     """In a workflow: emits an `ApprovalRequest`, and waits for its answer. A timeout denies it."""
     required(f"the approval of '{name}'")
+    proceed()
+    with noting():
+        return await _ask(name, arguments, call_id, timeout)
+
+
+async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
     # Some providers reuse the IDs of calls, and a late answer must not approve another call.
     id = (await uuid(f"approval:{name}:{digest(arguments)}")).hex
     decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)

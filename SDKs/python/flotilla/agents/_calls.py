@@ -9,7 +9,8 @@ from pydantic_core import to_json
 from .. import _error_classes, _failures
 from .._execution import required
 from .._steps import Retry, Step, step
-from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, Unencodable, WrongState
+from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut
+from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool
 from ._context import Changes
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events
@@ -62,7 +63,7 @@ async def _call(body: Body, identity: object) -> Any:
 def _seeing_originals(retry: Retry) -> Retry:
     return dataclasses.replace(
         retry,
-        never=(Unencodable, WrongState),
+        never=UNRECORDED,
         retry_if=lambda problem: retry._allows(original(problem)),
         retry_after=lambda problem: (retry.retry_after or retry_after)(original(problem)),
     )
@@ -70,8 +71,14 @@ def _seeing_originals(retry: Retry) -> Retry:
 
 async def record(name: str, body: Body, options: Options, identity: object = None, context: object = None) -> Any:
     """Runs a function that returns JSON as a step. It raises the function's own error, and keeps its `context`."""
-    with Changes(context) as changes:
+    with noting(), Changes(context) as changes:
         return await _record(name, body, options, identity, changes)
+
+
+async def request_model(body: Body, options: Options, identity: object) -> Any:
+    """Records a model request, unless the agent has to end."""
+    proceed()
+    return await record("model", body, options, identity)
 
 
 async def _record(name: str, body: Body, options: Options, identity: object, changes: Changes) -> Any:
@@ -102,6 +109,8 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
             cause = restore(cause.raised)
             # A step's `TypeError` is no bug of workflow code.
             _failures.mark_reported(cause)
+        elif options.at_most_once and isinstance(cause, StepTimedOut):
+            cause = interrupted(name.removeprefix("tool:"))
         elif cause is None or isinstance(cause, FlotillaError | CallFailed):
             raise
         raise cause from failure
@@ -136,14 +145,17 @@ async def call_tool(
             await events.emit(ToolResult(call.call_id, call.name, _text(shown[0])[:_SHOWN_MAX], shown[1]))
         return result
 
-    try:
-        if options.inline:
-            return await announced()
-        return await record(f"tool:{call.name}", announced, options, identity, context)
-    except Exception as problem:
-        if not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
-            if not options.inline:
-                # The engine has retracted the events of the failed attempts.
-                await events.emit(call)
-            await events.emit(ToolResult(call.call_id, call.name, type(problem).__name__, True))
-        raise
+    async def run() -> Any:
+        try:
+            if options.inline:
+                return await announced()
+            return await record(f"tool:{call.name}", announced, options, identity, context)
+        except Exception as problem:
+            if not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
+                if not options.inline:
+                    # The engine has retracted the events of the failed attempts.
+                    await events.emit(call)
+                await events.emit(ToolResult(call.call_id, call.name, type(problem).__name__, True))
+            raise
+
+    return await run_tool(call.name, run)

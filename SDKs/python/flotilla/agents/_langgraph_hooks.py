@@ -1,26 +1,33 @@
-"""Makes LangGraph's loop replay. It has no hooks for IDs or jitter, so this replaces names in its modules.
+"""Makes LangGraph's loop replay. It has no hooks for IDs, time or errors, so this replaces names in its modules.
 
 Nothing changes outside a workflow.
 """
 
 import asyncio
+import contextlib
 import functools
 import importlib
 import importlib.util
 import random
+import time
 import uuid
+from collections.abc import AsyncIterator
 from typing import Any
 
 from langchain_core.callbacks import BaseCallbackHandler
+from langchain_core.runnables import RunnableWithFallbacks
+from langchain_core.runnables.retry import RunnableRetry
 from langchain_core.tracers.context import register_configure_hook
 from langgraph.checkpoint.base.id import uuid6
 from langgraph.checkpoint.memory import InMemorySaver
+from langgraph.pregel import Pregel, _retry
 from langgraph.pregel._loop import AsyncPregelLoop
 from langgraph.store.memory import InMemoryStore
 
 from .. import _loop
-from .._execution import in_workflow
+from .._execution import in_workflow, running
 from .._workflows import current_run
+from ._agent_runs import AgentRun, agent_run, ends_agent, proceed
 from ._calls import refuse
 from ._replay import count, local, stable_id
 
@@ -96,7 +103,11 @@ def _jitter(low: float, high: float) -> float:
     return (random.Random(stable_id("jitter").int).uniform if _is_replayed() else random.uniform)(low, high)
 
 
-_enter = AsyncPregelLoop.__aenter__
+def _monotonic() -> float:
+    return execution.time() if (execution := running()) else time.monotonic()
+
+
+_enter, _tick, _should_retry_on = AsyncPregelLoop.__aenter__, AsyncPregelLoop.tick, _retry._should_retry_on
 
 
 async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
@@ -105,6 +116,44 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
     if in_workflow() and self.cache is not None:
         refuse("a replay would skip the nodes that this graph has cached; compile it without a cache")
     return await _enter(self)
+
+
+def _tick_checked(self: AsyncPregelLoop) -> bool:
+    if in_workflow():
+        proceed()
+    return _tick(self)
+
+
+def _should_retry_checked(retry_policy: Any, exc: Exception) -> bool:
+    return not (in_workflow() and ends_agent(exc)) and _should_retry_on(retry_policy, exc)
+
+
+def _as_agent_run(method: Any) -> Any:
+    @functools.wraps(method)
+    async def invoke(*args: Any, **kwargs: Any) -> Any:
+        async with agent_run() if in_workflow() else contextlib.nullcontext():
+            return await method(*args, **kwargs)
+
+    return invoke
+
+
+def _as_streamed_agent_run(method: Any) -> Any:
+    async def parts(inner: Any) -> AsyncIterator[Any]:
+        async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
+            while True:
+                # A generator shares its reader's context, and the reader's own calls are no part of the run.
+                with run.entered():
+                    try:
+                        part = await anext(inner)
+                    except StopAsyncIteration:
+                        break
+                yield part
+
+    @functools.wraps(method)
+    def stream(*args: Any, **kwargs: Any) -> Any:
+        return parts(method(*args, **kwargs)) if in_workflow() else method(*args, **kwargs)
+
+    return stream
 
 
 def _outside_workflows(method: Any) -> Any:
@@ -124,12 +173,18 @@ def install() -> None:
     modules = [f"langgraph.{name}" for name in ("graph.message", "graph.ui", "checkpoint.base", "channels.transcript")]
     modules += [f"langgraph.pregel.{name}" for name in ("_checkpoint", "_messages", "_retry")]
     modules += ["langchain.agents.middleware._retry", "langchain.agents.middleware.summarization"]
-    modules += ["langchain_core.utils.utils"]
+    modules += ["langchain_core.utils.utils", "tenacity.wait"]
     for module in modules:
         if importlib.util.find_spec(module.partition(".")[0]):
             names = vars(importlib.import_module(module))
             names.update({name: item for name, item in replacements.items() if name in names})
     AsyncPregelLoop.__aenter__ = _enter_checked  # type: ignore[method-assign, assignment]
+    AsyncPregelLoop.tick = _tick_checked  # type: ignore[method-assign, assignment]
+    Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
+    for chain in RunnableRetry, RunnableWithFallbacks:
+        for name in "ainvoke", "abatch":
+            setattr(chain, name, _as_agent_run(getattr(chain, name)))
+    vars(_retry).update(_should_retry_on=_should_retry_checked, time=_Overlay(time, monotonic=_monotonic))
     # Other stores do I/O, which is refused anyway.
     for name in "batch", "abatch":
         setattr(InMemoryStore, name, _outside_workflows(getattr(InMemoryStore, name)))

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
 
+from ._agent_runs import proceed
 from ._replay import local
 
 RUNTIME = "__pregel_runtime"
@@ -67,6 +68,7 @@ async def once(
     config: Any, kind: str, identity: str, start: Callable[[Any], Awaitable[Any]], repeats_failure: bool = True
 ) -> Any:
     """Calls `start` with a config, unless an earlier run of the node has made this occurrence of the call."""
+    proceed()
     run = getattr(config["configurable"].get(RUNTIME), "execution_info", None)
     if run is None or _SCRATCHPAD not in config["configurable"]:
         return await start(config)

@@ -3,6 +3,7 @@
 import contextlib
 import dataclasses
 import email.utils
+import json
 import time
 
 from .._error_classes import causes
@@ -23,6 +24,9 @@ def is_transient(error: BaseException) -> bool:
         for holder, name in (link, "status_code"), (getattr(link, "response", None), "status_code"), (link, "code"):
             if isinstance(status := getattr(holder, name, None), int) and 400 <= status < 600:
                 return status >= 500 or status in _TRANSIENT_STATUSES
+    # A response that breaks off inside an event or a character raises these kinds of `ValueError`.
+    if isinstance(error, json.JSONDecodeError | UnicodeDecodeError):
+        return True
     return not isinstance(error, (*_MISTAKES, NotImplementedError, Warning))
 
 
@@ -47,6 +51,14 @@ def _delay(headers: dict[str, str]) -> float | None:
     with contextlib.suppress(KeyError, ValueError):
         return email.utils.parsedate_to_datetime(headers["retry-after"]).timestamp() - time.time()
     return None
+
+
+def unfinished(holder: str) -> str:
+    """Describes a stream without a finish reason. `holder` takes the option that allows one."""
+    return (
+        "the model's stream has ended without a finish reason, so its answer may be incomplete; "
+        f"if the server never sends one, pass require_finish_signal=False to {holder}"
+    )
 
 
 def for_model(retry: Retry, *never: type[BaseException]) -> Retry:

@@ -1,0 +1,210 @@
+"""The rules of one run of an agent or a graph, which hold whatever its framework catches or cancels.
+
+1. A fatal error ends the outermost agent. Each later call raises it again, and so does the agent's end.
+2. A framework cannot cancel a tool, but only abandon it. If the agent then fails, the tool's running steps finish.
+   If the agent continues or has timed out, the tool is interrupted.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextvars import ContextVar
+from typing import Any
+
+from .. import _cleanup, _failures
+from .._attempts import Invocation
+from .._calls import Call
+from .._continuation import is_shielded
+from .._error_classes import causes
+from .._execution import required
+from ..errors import FlotillaError, OutcomeUnknown, ResultTooLarge, RunCancelled, Unencodable, WrongState
+
+#: After these errors, a call may have had an effect that the history lacks.
+UNRECORDED = (OutcomeUnknown, ResultTooLarge, Unencodable, WrongState)
+#: LangGraph and pydantic-ai do not raise these from an expired timeout of asyncio.
+_TIMEOUTS = ("NodeTimeoutError", "RunTimedOut")
+
+_current: ContextVar["AgentRun | None"] = ContextVar("flotilla.agent_run", default=None)
+_enclosing_tools: ContextVar[tuple["_Tool", ...]] = ContextVar("flotilla.tools", default=())
+
+
+def interrupted(name: str) -> OutcomeUnknown:
+    """Returns the error for an at-most-once tool that has not answered in time."""
+    return OutcomeUnknown(f"tool '{name}' was interrupted, and may have done its work; it does not run again")
+
+
+class _Tool:
+    def __init__(self, name: str, body: Callable[[], Awaitable[Any]]) -> None:
+        async def run() -> Any:
+            _enclosing_tools.set((*_enclosing_tools.get(), self))
+            with noting():
+                return await body()
+
+        self.name, self.task = name, required("a tool").create_task(run())
+        self.is_abandoned = self.is_in_doubt = self.is_interrupted = False
+
+    def steps(self) -> dict[Call, Invocation]:
+        """Returns the open steps that a cancellation of the run would not interrupt either."""
+        execution = required("a tool")
+        return {
+            call: step
+            for number, step in execution.invocations.items()
+            if isinstance(call := execution.calls.get(number), Call)
+            and self in step.context.get(_enclosing_tools, ())
+            and not (step.retry and step.retry.cancel_with_run)
+        }
+
+    def abandon(self) -> None:
+        self.is_abandoned = True
+        self.is_in_doubt = any(step.at_most_once for step in self.steps().values())
+        self.task.add_done_callback(lambda task: task.cancelled() or task.exception())
+
+    def interrupt(self) -> None:
+        if not self.is_interrupted and not self.task.done():
+            self.is_interrupted = True
+            self.task.cancel_after_cleanup()
+
+
+class AgentRun:
+    """One run of an agent. Its code needs both `entered` and `ending` around it."""
+
+    _is_ending = _is_over = False
+
+    def __init__(self) -> None:
+        self._execution, outer = required("an agent"), _current.get()
+        if outer is not None and (outer._is_over or outer._allows_cleanup()):
+            outer = None
+        self._outer: AgentRun | None = outer
+        self._root: AgentRun = outer._root if outer else self
+        self._error: FlotillaError | None = None
+        self._tools: list[_Tool] = []
+
+    @contextlib.contextmanager
+    def entered(self) -> Iterator[None]:
+        """Makes the block's calls and tasks part of this run."""
+        outer = _current.get()
+        _current.set(self)
+        try:
+            yield
+        finally:
+            _current.set(outer)
+
+    @contextlib.asynccontextmanager
+    async def ending(self) -> AsyncIterator[None]:
+        """Ends the tools after the block, and raises the fatal error in place of its outcome."""
+        try:
+            yield
+        except BaseException as problem:
+            if self._execution.is_over:
+                raise
+            self._note(problem)
+            await self._end(problem)
+            if not isinstance(problem, Exception) or self._root._error in (None, *causes(problem)):
+                raise
+        else:
+            await self._end(None)
+        if self._root._error is not None:
+            raise self._root._error
+
+    async def _end(self, problem: BaseException | None) -> None:
+        has_timed_out = any(_failures.is_expiry(each) or type(each).__name__ in _TIMEOUTS for each in causes(problem))
+        if problem is None or has_timed_out:
+            self._interrupt_abandoned()
+        self._is_ending = True
+        # LangGraph cancels a subgraph whose sibling has failed, so only the outer graph knows the reason.
+        if isinstance(problem, asyncio.CancelledError) and self._outer is not None and not self._outer._is_over:
+            self._outer._tools += self._tools
+            self._is_over = True
+            return
+        try:
+            while isinstance(problem, Exception | None) and (steps := self._steps()):
+                await asyncio.wait(steps)
+        finally:
+            self._is_over = True
+            # After an interrupt of a graph, its next run takes up the tools that still wait.
+            while problem is not None and not self._execution.is_over and (tools := self._running()):
+                for tool in tools:
+                    tool.interrupt()
+                await asyncio.wait([tool.task for tool in tools])
+
+    def _steps(self) -> list[Call]:
+        return [call for tool in self._tools for call in tool.steps()]
+
+    def _running(self) -> list[_Tool]:
+        return [tool for tool in self._tools if not tool.task.done()]
+
+    def _interrupt_abandoned(self) -> None:
+        for tool in self._tools:
+            if tool.is_abandoned:
+                tool.interrupt()
+                if tool.is_in_doubt:
+                    self._note(interrupted(tool.name))
+
+    def _allows_cleanup(self) -> bool:
+        return isinstance(self._root._error, RunCancelled) and _is_cleanup()
+
+    def _note(self, problem: BaseException) -> None:
+        root = self._root
+        for link in causes(_failures.decisive(problem)):
+            # A cancelled child raises `RunCancelled` too.
+            if isinstance(link, RunCancelled) and self._execution.has_heard:
+                root._error = root._error if isinstance(root._error, RunCancelled) else link
+            elif isinstance(link, FlotillaError) and any(isinstance(each, UNRECORDED) for each in (link, link.cause)):
+                root._error = root._error or link
+
+
+def _is_cleanup() -> bool:
+    return is_shielded.get() or required("an agent").branch().cleans_for is not None or _cleanup.is_running()
+
+
+@contextlib.asynccontextmanager
+async def agent_run() -> AsyncIterator[None]:
+    """Makes its block one run of an agent."""
+    async with (run := AgentRun()).ending():
+        with run.entered():
+            yield
+
+
+def ends_agent(problem: BaseException) -> bool:
+    """Takes an error that a framework may catch. Returns whether this or an earlier one is fatal."""
+    if (run := _current.get()) is None:
+        return False
+    run._note(problem)
+    return run._root._error is not None
+
+
+@contextlib.contextmanager
+def noting() -> Iterator[None]:
+    """Passes the block's error to `ends_agent`."""
+    try:
+        yield
+    except Exception as problem:
+        ends_agent(problem)
+        raise
+
+
+def proceed() -> None:
+    """Precedes each call of an agent, and raises if the agent has to end."""
+    if (run := _current.get()) is None or run._allows_cleanup():
+        return
+    if run._root._error is None and not run._is_ending:
+        run._interrupt_abandoned()
+    if run._root._error is not None:
+        raise run._root._error
+    if any(tool.is_abandoned for tool in _enclosing_tools.get()) and not _is_cleanup():
+        raise asyncio.CancelledError
+
+
+async def run_tool(name: str, body: Callable[[], Awaitable[Any]]) -> Any:
+    """Runs a tool in a task that belongs to the agent's run."""
+    proceed()
+    if (run := _current.get()) is None or run._is_over:
+        return await body()
+    run._tools.append(tool := _Tool(name, body))
+    try:
+        await asyncio.wait([tool.task])
+    except asyncio.CancelledError:
+        tool.abandon()
+        raise
+    run._tools.remove(tool)
+    return tool.task.result()
