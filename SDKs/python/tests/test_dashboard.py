@@ -137,6 +137,27 @@ def test_a_fork_begins_in_the_execution_that_the_viewer_has_chosen(node: Blockin
     assert node.get_run("first turn").describe()["input"] == 1
 
 
+def test_a_signal_that_is_sent_again_after_a_lost_response_arrives_once(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.batches, id="resent")
+    visit(page, "resent")
+    page.click("Signal")
+    page.wait("document.querySelector('dialog [name=name]')")
+    page.evaluate("""{
+        document.querySelector('dialog [name=name]').value = 'note';
+        const real = fetch;
+        fetch = async (address, options) => {
+            const response = await real(address, options);
+            if (options.method !== 'POST') return response;
+            fetch = real;
+            throw new TypeError('lost');
+        };
+    }""")
+    page.click("Send", "dialog button")
+    page.sees("does not respond", "dialog")
+    confirm(page, "Send")
+    assert [event["name"] for event in run.history()["events"]].count("signal/note") == 1
+
+
 def test_the_text_events_of_an_agent_are_joined(node: BlockingNode, page: Browser) -> None:
     node.start(runs.chat, 7, id="joined")
     visit(page, "joined")

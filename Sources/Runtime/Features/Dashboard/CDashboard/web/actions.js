@@ -23,10 +23,13 @@ export function actions(run) {
 
 /// A dialog can stay open while its run continues as new, or while another run takes the ID.
 async function current(run) {
-  const { workflow } = await get(path("workflows", run.id, "history") + "?limit=1");
-  if (workflow.run !== run.run) throw new Error(`Another run has taken the ID ${run.id}.`);
-  return workflow;
+  const now = await get(path("workflows", run.id));
+  if (now.run !== run.run) throw new Error(`Another run has taken the ID ${run.id}.`);
+  return now;
 }
+
+/// A dialog that is confirmed again after a lost response sends the same ID.
+const newID = (prefix) => `${prefix}-${crypto.getRandomValues(new BigUint64Array(1))[0].toString(36)}`;
 
 export function controlButton(run, verb) {
   const [isFor, says] = controls[verb];
@@ -39,7 +42,7 @@ export const acceptButton = (run, effect) => may("POST /v1/workflows/{id}/resume
   says: [effect, " The run continues with the deployed code, including differences that are not reported yet. This cannot be undone."],
   verb: "Accept and resume",
   async run() {
-    await current(run);
+    if ((await current(run)).reason !== run.reason) throw new Error("The run has changed. Close this, and look at it again.");
     const { id, status } = await ask("POST", path("workflows", run.id, "resume"), { body: object({ accept: "true" }) });
     return `${id} is ${status}.`;
   },
@@ -64,6 +67,7 @@ async function tell(run, kind) {
   const awaited = run.waits.find((wait) => wait.reason === kind)?.name;
   const name = awaited ?? [...last.keys()][0] ?? "";
   const isSignal = kind === "signal";
+  const ids = {};
   await offer({
     title: `${capital(kind)} ${run.id}`,
     says: isSignal
@@ -75,7 +79,9 @@ async function tell(run, kind) {
     ],
     verb: "Send",
     async run({ name, value }) {
-      const body = object({ [isSignal ? "value" : "input"]: value });
+      await current(run);
+      const id = (ids[`${name} ${value}`] ??= JSON.stringify(newID("dashboard")));
+      const body = object(isSignal ? { value, sender: id, number: "1" } : { input: value, id });
       const answer = await ask("POST", path("workflows", run.id, `${kind}s`, name) + (isSignal ? "" : "?wait=5s"), { body });
       if (isSignal) return `'${name}' is recorded.`;
       const answers = { completed: () => `Reply: ${text(answer.output)}`, rejected: () => `It was rejected: ${answer.failure.message}` };
@@ -96,7 +102,7 @@ async function lastTold(run, kind) {
 /// A button, for those who may.
 export const forkFrom = (run, event) => may("POST /v1/workflows/{id}/fork") && button("Fork from here", () => fork(run, event));
 
-const fork = (run, event) => offer({
+const fork = (run, event, generated = newID("fork")) => offer({
   title: `Fork ${run.id} from ${event.name}${event.occurrence ? ` #${event.occurrence}` : ""}`,
   says: `Starts a new run from this run's history before '${event.name}'. This run is unchanged.`,
   fields: [{ name: "id", label: "ID of the new run", hint: "Leave it empty to generate an ID." }],
@@ -104,7 +110,7 @@ const fork = (run, event) => offer({
   async run({ id }) {
     const from = `${event.name}#${event.occurrence}`;
     const source = (await current(run)).execution === run.execution ? run.id : `${run.id}~${run.execution}`;
-    const made = await ask("POST", path("workflows", source, "fork"), { body: object({ from: JSON.stringify(from), id: id && JSON.stringify(id) }) });
+    const made = await ask("POST", path("workflows", source, "fork"), { body: object({ from: JSON.stringify(from), id: JSON.stringify(id || generated) }) });
     return [made.id, " runs. ", runLink(made.id, "Open")];
   },
 });

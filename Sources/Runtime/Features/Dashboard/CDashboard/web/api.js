@@ -43,8 +43,9 @@ export const query = (values) => {
 export async function ask(method, address, { body, signal } = {}) {
   for (;;) {
     const token = sessionStorage.getItem("token");
-    const response = await send(method, address, { body, signal, headers: token ? { Authorization: `Bearer ${token}` } : {} });
-    const text = await response.text().catch(() => "");
+    const headers = token ? { Authorization: `Bearer ${token}` } : {};
+    const response = await fetch(address, { method, cache: "no-store", body, signal, headers }).catch(unanswered);
+    const text = await response.text().catch(unanswered);
     const isJSON = /json/.test(response.headers.get("content-type") ?? "");
     if (response.ok) return isJSON ? parse(text) : text;
     const detail = (isJSON && parse(text).detail) || `${response.status} ${response.statusText}`;
@@ -64,13 +65,8 @@ export const getRuns = (address, filter, signal) =>
 
 export const delay = (milliseconds) => new Promise((resume) => setTimeout(resume, milliseconds));
 
-async function send(method, address, options) {
-  try {
-    return await fetch(address, { method, cache: "no-store", ...options });
-  } catch (error) {
-    if (error.name === "AbortError") throw error;
-    throw new Problem(0, "this node does not respond");
-  }
+function unanswered(error) {
+  throw error.name === "AbortError" ? error : new Problem(0, "this node does not respond");
 }
 
 function parse(text) {

@@ -147,12 +147,12 @@ export function fold({ run, events, isWhole }) {
 
 /// By the numbers of the engine's `WorkflowStatus`.
 const endings = { 3: "completed", 4: "failed", 5: "terminated", 6: "cancelled" };
-/// Some outcomes are part of a value. A larger one is fetched only for an open row.
+/// Some outcomes are part of a value. A larger one is fetched only for an open row, or to find errors.
 const peekBytesMax = 16_000;
 
 /// Returns a row's {status, note, failure}.
-export function outcome(row, { history, values, opened }) {
-  const peek = (event) => (event && (event.bytes <= peekBytesMax || opened.has(row.key)) ? values.of(event)?.value : undefined);
+export function outcome(row, { history, values, opened, filter }) {
+  const peek = (event) => (event && (event.bytes <= peekBytesMax || opened.has(row.key) || filter.problems) ? values.of(event)?.value : undefined);
   const { failure } = row;
   if (row.ending) {
     const end = peek(row.ending);
