@@ -53,6 +53,7 @@ extension StepKey {
 
 extension RunExecution {
     private struct HandlersStopped: Error {}
+    private static let interruption = "the handler was cancelled before it had finished"
 
     /// Waits for the next valid message of a handler.
     /// - Returns: nil if this execution handles no more messages.
@@ -139,7 +140,7 @@ extension RunExecution {
             laterRecord == nil, state.withLock({ !$0.handlers.isUnwinding }),
             state.withLock({ $0.scheduler.calls.members.contains { $1.kind == .wait && $1.traits.listens } })
         else { return }
-        let failure = WorkflowFailure(WorkflowError(.rejected, "the handler was cancelled before it had finished"))
+        let failure = WorkflowFailure(WorkflowError(.rejected, Self.interruption))
         for message in state.withLock({ exchange(&$0.handlers.unanswered, with: []) }) {
             state.withLock { $0.failures.noteRejection(byHandler: message.handlerPrefix) }
             submit(.message(.reply(address, message, .failure(failure))))
@@ -155,15 +156,22 @@ extension RunExecution {
     func checkRejectedHandlers(before call: RecordKey) throws {
         let accepting = "starts the call, although the sender has got a rejection"
         for message in state.withLock({ $0.handlers.rejected.sorted() }) {
+            // The marker shows that an acceptance was for this update.
+            let marker = ReplayMarker(.stale, RecordKey(.step, StepKey("rejected \(message.name)", message.occurrence)))
             if state.withLock({ $0.unclaimed.noteDifference(at: RecordKey(.reply, message)) }) {
+                record(marker, beforeStop: true)
                 throw pause(
                     "the handler of \(message) has rejected it, and this code starts step \(call.key) instead",
                     remedy: "roll back, or guard the change with 'patched'", accepting: accepting)
             }
             // A retry exempts the rejection, and removes the failure that had cancelled the handler.
-            if !recorded.isBaselineOfOperator, call.key.name.text.utf8.contains(message.handlerPrefix.utf8) {
+            if recorded.steps[marker.key]?.recordedAt ?? .max > recorded.replayBaseline,
+                recorded.messages?.messages[message]?.reply?.content.failure?.message == Self.interruption,
+                call.key.name.text.utf8.contains(message.handlerPrefix.utf8)
+            {
+                record(marker, beforeStop: true)
                 throw pause(
-                    "\(message) was rejected before the retry, and its handler would start step \(call.key)",
+                    "\(message) was rejected when its handler was cancelled, and that handler would now start step \(call.key)",
                     remedy: "let the handler throw for this update", accepting: accepting)
             }
         }
