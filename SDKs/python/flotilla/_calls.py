@@ -29,6 +29,8 @@ class Call(asyncio.Future[None]):
     awaits_handlers = False
     #: The name that the call was made with.
     label = ""
+    #: The kind, the options and the start in nanoseconds of a wait that is safe to repeat.
+    request = (0, b"", 0)
     #: Checks messages before the call receives them.
     decode: Decoder | None = None
     #: Evaluates the predicate of a condition.
@@ -88,6 +90,8 @@ class Call(asyncio.Future[None]):
             self.execution.call_soon(branch.deliver_owed)
         if self.kind != frames.FAILURE:
             return self.payload
+        if self.execution.is_abandoned and await self.execution.grace().wait_for_child(self):
+            return b""
         raise await self._error()
 
     async def _error(self) -> BaseException:

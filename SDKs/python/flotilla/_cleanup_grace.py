@@ -6,10 +6,13 @@ import types
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from . import _cleanup
+from . import _cleanup, _failures
 from . import _frames as frames
 from ._calls import Call, Timer
+from ._decoding import parse
+from ._encoding import duration, encode
 from ._loop import Branch, _OrderedGathering, log
+from .errors import RunCancelled
 
 if TYPE_CHECKING:
     from ._execution import Execution
@@ -27,21 +30,26 @@ class Grace:
         self._execution = execution
         #: The deadlines of tasks to cancel, of expired timeouts, and of the gathers inside those. The oldest is first.
         self.held: list[tuple[float, Branch | Timer | _OrderedGathering]] = []
+        #: The deadlines of the held tasks. They outlast a handler's failure, which cancels the timer.
+        self._ends: dict[Branch | None, float] = {}
         self._timer: Timer | None = None
         self._deadline = 0.0
         self._patch: Call | None = None
         self._is_old = False
 
     def spared(self, tasks: list[Branch]) -> set[Branch]:
-        """Returns the tasks whose cancellation would interrupt the cleanup after an earlier one."""
+        """Marks and returns the tasks whose cancellation would interrupt the cleanup after an earlier one."""
         spared = _unwinding(tasks)
-        return spared if spared and self._applies(tasks[0]) else set()
+        if spared and not self._applies(tasks[0]):
+            spared = set()
+        _mark(tasks, spared)
+        return spared
 
     def hold_cancellations(self, tasks: list[Branch]) -> set[Branch]:
         """Takes over the cancellation of the spared tasks, and returns them."""
         spared = self.spared(tasks)
         for task in spared:
-            task.is_spared = _is_unwinding(task)
+            self._ends.setdefault(task, self._execution.time() + _SECONDS)
         self._hold(task for task in tasks if task in spared)
         return spared
 
@@ -64,6 +72,59 @@ class Grace:
         )
         return has_limit and task in self._cleaning() and self._applies(task)
 
+    def repeat_wait(self, call: Call | Timer, failure: bytes) -> bool:
+        """Continues a wait of spared cleanup for its remaining time, if the run's cancellation has ended it."""
+        execution, task = self._execution, call.branch
+        if task is None or task.has_heard or task.owed or not self._time_left(task):
+            return False
+        if parse(failure)["code"] != RunCancelled.code:
+            return False
+        if isinstance(call, Timer):
+            if call.sleeper is None or call.sleeper.done():
+                return False
+            kind, name, members = frames.SLEEP, "sleep", {"duration": duration(max(0, call.when() - execution.time()))}
+        else:
+            kind, options, start = call.request
+            if not kind or not call.is_cancellable:
+                return False
+            name, members = call.label, parse(options or b"{}")
+            for key in ("duration", "timeout"):
+                if length := members.get(key):
+                    left = int(length.removesuffix("ms")) / 1e3 - (execution.nanoseconds - start) / 1e9
+                    members[key] = duration(max(0, left))
+            if call.look is not None:
+                execution.conditions[call.number] = call.look
+        # A task that counts as cancelled leaves the run's cancellation to the next call of those that await it.
+        task.has_heard = task.was_cancelled = True
+        execution.calls[call.number] = call
+        execution.post(kind, call.number, task.scope.nearest().number, frames.HEARD, name, encode(members))
+        return True
+
+    async def wait_for_child(self, call: Call) -> bool:
+        """Repeats a spared `child.cancel()` that a handler's failure has ended. Returns whether the child has ended."""
+        # That module depends on this one.
+        from ._shield import shield
+
+        kind, options, _ = call.request
+        left = self._time_left(call.branch)
+        if kind != frames.CANCEL_CHILD or not left or parse(call.payload)["code"] != _failures.BRANCH_CANCELLED:
+            return False
+
+        async def wait() -> bool:
+            try:
+                async with asyncio.timeout(left):
+                    await self._execution.call(kind, "", options).reply()
+            except TimeoutError:
+                self._warn()
+                return False
+            return True
+
+        return await shield(wait())
+
+    def _time_left(self, task: Branch) -> float:
+        end = self._ends.get(task) or self._ends.get(task.cleans_for, 0)
+        return 0 if task.scope.is_shielded() else max(0, end - self._execution.time())
+
     def release(self) -> bool:
         """Delivers the interruptions whose cleanup or grace period has ended. Returns false if there are none."""
         execution = self._execution
@@ -72,6 +133,7 @@ class Grace:
         is_declined = self._patch.payload != b"true"
         is_due = self._timer is not None and self._timer.number not in execution.calls
         unwinding, cleaning = _unwinding(self._tasks()), self._cleaning()
+        _mark(self._tasks(), unwinding)
         pending, self.held = [entry for entry in self.held if _is_pending(entry[1])], []
         is_cut = False
         for deadline, each in pending:
@@ -85,15 +147,21 @@ class Grace:
                 self.held.append((deadline, each))
             elif _interrupt(each) and is_busy:
                 is_cut = True
-        if is_cut and not execution.is_replaying:
-            message = "the cleanup of workflow %s (%s) has outlasted its grace period; only a shield protects the rest"
-            log.warning(message, execution.info.workflow, execution.info.id)
+        if not execution.is_abandoned:
+            self._ends = {task: self._ends[task] for task in self._tasks()}
+            if is_cut:
+                self._warn()
         if self._timer is not None and (is_due or not self.held):
             self._timer.cancel()
             self._timer = None
         if self._timer is None and self.held:
             self._start_timer()
         return len(self.held) < len(pending)
+
+    def _warn(self) -> None:
+        if not (execution := self._execution).is_replaying:
+            message = "the cleanup of workflow %s (%s) has outlasted its grace period; only a shield protects the rest"
+            log.warning(message, execution.info.workflow, execution.info.id)
 
     def _start_timer(self) -> None:
         execution, self._deadline = self._execution, self.held[0][0]
@@ -161,10 +229,10 @@ def _awaited(futures: Iterable[Any]) -> list[Any]:
 
 
 def _is_unwinding(task: Branch) -> bool:
-    if task.done() or not task.cancelling():
+    if task.done() or not (task.cancelling() or task.has_left_cleanup):
         return False
     # A step that returns in spite of the cancellation leads into `finally` without an exception.
-    if task.is_spared or (task.is_in_call and _cleanup.is_waiting(task)):
+    if (task.is_spared or task.is_in_call) and _cleanup.is_waiting(task):
         return True
     for coroutine in _coroutines(task):
         # Only the collector shows the exception that a suspended coroutine handles, as the last of its references.
@@ -182,6 +250,12 @@ def _unwinding(tasks: list[Branch]) -> set[Branch]:
         return own
     needed = set(_awaited([*own, *(task for task in tasks if task.cleans_for in own)]))
     return {task for task in tasks if not task.done() and not needed.isdisjoint(_awaited([task]))}
+
+
+def _mark(tasks: list[Branch], spared: set[Branch]) -> None:
+    """Sets `is_spared`, except for the helpers of cleanup, whose own code is no cleanup."""
+    for task in tasks:
+        task.is_spared = task in spared and any(_is_unwinding(t) for t in _awaited([task]) if isinstance(t, Branch))
 
 
 def _is_pending(held: Branch | Timer | _OrderedGathering) -> bool:

@@ -42,6 +42,7 @@ _IN_BRANCH = options(inBranch=True)
 _EFFECTS = frozenset(
     {frames.STEP, frames.CHILD, frames.CALL_OBJECT, frames.TASK, frames.GRAPH, frames.SIGNAL, frames.SLEEP}
 )
+_REPEATABLE = frozenset({frames.SLEEP, frames.RECEIVE, frames.RECEIVE_UPDATE, frames.CONDITION, frames.CANCEL_CHILD})
 _BLOCKED_WAITS_MAX = 100
 _HELD = options(held=True)
 _HANDLING = options(handling=True)
@@ -161,7 +162,8 @@ class Execution(WorkflowLoop):
                 if flags & frames.HEARD:
                     self.has_heard = True
                 if (call := self.calls.pop(number, None)) is not None:
-                    call.resolve(kind, flags, name, payload)
+                    if not (kind == frames.FAILURE and self._grace and self._grace.repeat_wait(call, payload)):
+                        call.resolve(kind, flags, name, payload)
                 elif self.handlers is not None:
                     self.handlers.resolve(number, kind, payload)
             elif kind == frames.ENTER:
@@ -346,6 +348,8 @@ class Execution(WorkflowLoop):
             raise WorkflowCodeError("a query handler, a predicate or a callback cannot make workflow calls")
         if self.has_heard:
             self.note_handling(branch)
+        if branch.is_spared and self.owe_if_cleaned(branch):
+            branch.is_spared = False
         if (problem := sys.exception()) is None:
             branch.unwinding = 0
         elif not isinstance(problem, asyncio.CancelledError):
@@ -370,6 +374,8 @@ class Execution(WorkflowLoop):
         self.last_number = number
         call = self.calls[number] = Call(self, number, branch)
         call.label = name
+        if kind in _REPEATABLE:
+            call.request = kind, options, self.nanoseconds
         if frames.BRANCH <= kind <= frames.HANDLE:
             call.cause = self.cause_of_calls(branch)
         elif kind == frames.PATCHED and self.patches is not None and not self._is_silent:

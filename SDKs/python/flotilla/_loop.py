@@ -180,8 +180,10 @@ class Branch(asyncio.Task[Any]):
     #: How many tasks have this one as their `cleans_for`.
     helpers = 0
     was_cancelled = False
-    #: A second cancellation waits for the cleanup of this task.
+    #: A second cancellation waits for the cleanup of this task, or of one that it awaits.
     is_spared = False
+    #: That cancellation has become owed, which `cancelling()` does not count.
+    has_left_cleanup = False
     #: The task that has tried to cancel this one after the run's cancellation had ended it.
     _late_canceller: "Branch | None" = None
     #: The task that has passed this one to `asyncio.wait`, while it waits.
@@ -224,6 +226,9 @@ class Branch(asyncio.Task[Any]):
                 caller = sys._getframe(1)
                 caller.f_locals["self"].create_task = _refuse_task
                 return self.cancel_after_cleanup(None if caller.f_code.co_name == "_abort" else caller.f_locals["self"])
+        if self.is_spared and sys._getframe(1).f_code.co_qualname == "TaskGroup._abort":
+            # The cancellation that waits stands for that of the group.
+            return True
         self.was_cancelled = self.was_cancelled or not self.done()
         was_told = self.has_heard or self._stopped_by is not None
         if self.done() and not self.was_cancelled and was_told and _is_run_cancelled(self._exception):
@@ -481,6 +486,16 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         """Whether the running task is in cleanup code."""
         return False
 
+    def owe_if_cleaned(self, branch: Branch) -> bool:
+        """Makes the cancellation of the running, spared task owed. Returns false if the task is still in cleanup."""
+        if isinstance(sys.exception(), asyncio.CancelledError | RunCancelled) or self.is_in_cleanup():
+            return False
+        if branch.cleans_for is not None and self.waits_in_cleanup(branch.cleans_for):
+            return False
+        branch.owed, branch.owed_depth = max(1, branch.cancelling()), 0
+        branch.has_left_cleanup = branch.was_cancelled = True
+        return True
+
     def note_siblings(self, problem: BaseException, tasks: list[Any]) -> None:
         """Receives the tasks whose outcomes an exception hides."""
 
@@ -553,6 +568,9 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             branch.cleans_for = parent.cleans_for or (parent if self.is_in_cleanup() else None)
             if branch.cleans_for is not None:
                 branch.cleans_for.helpers += 1
+            if parent.is_spared and self.owe_if_cleaned(parent):
+                branch.cancel()
+                self.call_soon(parent.deliver_owed)
         self.branches[branch.number] = branch
         # Not `asyncio.Task`, which nest_asyncio replaces.
         super(Branch, branch).add_done_callback(self.branch_ended)

@@ -43,7 +43,18 @@ async def poll() -> None:
         await asyncio.sleep(25)
 
 
-FINITE = {"sleep": lambda: asyncio.sleep(20), "helper": lambda: asyncio.gather(asyncio.sleep(20)), "limited": limited}
+async def unmet() -> None:
+    with contextlib.suppress(flotilla.TimedOut):
+        await flotilla.condition(lambda: False, timeout=20)
+
+
+FINITE = {
+    "sleep": lambda: asyncio.sleep(20),
+    "named": lambda: flotilla.sleep(20),
+    "helper": lambda: asyncio.gather(asyncio.sleep(20)),
+    "limited": limited,
+    "condition": unmet,
+}
 ENDLESS = {
     "event": lambda: asyncio.Event().wait(),
     "signal": go.receive,
@@ -172,11 +183,13 @@ async def test_a_spared_task_starts_no_work_after_its_cleanup(simulate) -> None:
         assert await outcome(run) == ["released", "completed"]
 
 
-async def test_a_spared_task_may_catch_its_cancellation_and_run_a_step(simulate) -> None:
+async def test_a_spared_task_may_run_a_step_only_while_it_handles_its_cancellation(simulate) -> None:
     async def background() -> None:
-        with contextlib.suppress(asyncio.CancelledError):
+        try:
             await work("sleep")
-        await note("stopped")
+        except asyncio.CancelledError:
+            await note("stopped")
+        await note("too late")
 
     @flotilla.workflow
     async def leaves() -> None:
@@ -244,3 +257,132 @@ async def test_a_run_whose_patch_the_engine_declines_sets_no_timer(simulate, mon
         await sim.advance(75)
         assert await outcome(run) == ["running"]
         assert "grace period" not in caplog.text
+
+
+@pytest.mark.parametrize("place", ["handler", "after", "gather", "waiter"])
+async def test_a_spared_task_that_catches_the_error_of_its_cleanup_makes_no_other_call(simulate, place) -> None:
+    async def close() -> None:
+        async with asyncio.timeout(1):
+            try:
+                await work("sleep")
+            finally:
+                raise OSError("close")
+
+    @flotilla.workflow(strict=True)
+    async def leaves(other: str) -> None:
+        async def background() -> None:
+            try:
+                try:
+                    await (asyncio.create_task(close()) if place == "waiter" else close())
+                except OSError:
+                    if place == "handler":
+                        await go.send(other)
+                await (asyncio.gather(go.send(other), note("too late")) if place == "gather" else go.send(other))
+            finally:
+                await note("closed")
+
+        await asyncio.wait([asyncio.create_task(background())], timeout=5)
+
+    async with simulate([leaves, endless], nodes=1, replay_always=True) as sim:
+        other = await sim.start(endless)
+        run = await sim.start(leaves, other.id)
+        await sim.advance(30)
+        assert await outcome(run) == ["released", "closed", "completed"]
+        assert await outcome(other) == ["running"]
+
+
+@pytest.mark.parametrize("is_own", [False, True])
+async def test_a_retry_keeps_the_finished_cleanup_of_a_task_like_that_of_the_function(simulate, is_own) -> None:
+    failures = [OSError("down")]
+
+    @flotilla.step(retry=flotilla.Retry(attempts=1))
+    async def flaky() -> None:
+        if failures:
+            raise failures.pop()
+
+    @flotilla.workflow(strict=True)
+    async def order() -> None:
+        task = asyncio.create_task(asyncio.sleep(999) if is_own else work("sleep"))
+        try:
+            await flaky()
+        finally:
+            task.cancel()
+            if is_own:
+                await note("released")
+
+    async with simulate([order], nodes=1) as sim:
+        run = await sim.start(order)
+        await sim.advance(30)
+        assert await outcome(run) == ["released", "failed"]
+        await run.retry()
+        await sim.advance(30)
+        assert await outcome(run) == ["released", "completed"]
+
+
+@pytest.mark.parametrize("replay_always", [False, True])
+async def test_the_cancellation_of_the_run_neither_ends_nor_extends_a_grace_period(simulate, replay_always) -> None:
+    async with simulate([pair], nodes=1, replay_always=replay_always) as sim:
+        runs = {wait: await sim.start(pair.bind(wait, "open")) for wait in [*FINITE, "signal", "poll", "event"]}
+        await sim.advance(20)
+        for run in runs.values():
+            await run.cancel()
+        await sim.advance(5)
+        assert not effects
+        await runs["signal"].signal(go)
+        await sim.advance(10)
+        for wait in [*FINITE, "signal"]:
+            assert await outcome(runs[wait]) == ["released", "cancelled"], wait
+        await sim.advance(40)
+        for wait in ("poll", "event"):
+            assert await outcome(runs[wait]) == ["cancelled"], wait
+
+
+@pytest.mark.parametrize("wait", ["sleep", "poll"])
+async def test_cleanup_in_the_group_of_a_leftover_task_gets_the_grace_period(simulate, caplog, wait) -> None:
+    async def background() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(shaped(wait, "nested"))
+            await asyncio.sleep(25)
+            await note("too late")
+
+    @flotilla.workflow(strict=True)
+    async def leaves() -> None:
+        await asyncio.wait([asyncio.create_task(background())], timeout=20)
+
+    async with simulate([leaves], nodes=1, replay_always=True) as sim:
+        run = await sim.start(leaves)
+        await sim.advance(85)
+        assert await outcome(run) == (["released", "completed"] if wait == "sleep" else ["completed"])
+        assert ("grace period" in caplog.text) == (wait == "poll")
+
+
+@pytest.mark.parametrize("replay_always", [False, True])
+@pytest.mark.parametrize("wait", ["sleep", "signal"])
+async def test_spared_cleanup_waits_for_a_child_after_a_handler_fails(simulate, caplog, wait, replay_always) -> None:
+    @flotilla.workflow
+    async def slow() -> None:
+        await work(wait)
+
+    async def supervise() -> None:
+        child = await flotilla.start_child(slow)
+        try:
+            await asyncio.sleep(999)
+        finally:
+            await child.cancel()
+            await note("released")
+
+    @flotilla.workflow(strict=True)
+    async def order() -> None:
+        go.handle(lambda: int("x"))
+        async with flotilla.compensating(), asyncio.timeout(2):
+            await asyncio.gather(asyncio.sleep(999), supervise())
+
+    async with simulate([order, slow], nodes=1, replay_always=replay_always) as sim:
+        run = await sim.start(order)
+        await sim.advance(10)
+        await run.signal(go)
+        await sim.advance(5)
+        assert await outcome(run) == ["running"]
+        await sim.advance(52)
+        assert await outcome(run) == (["released", "failed"] if wait == "sleep" else ["failed"])
+        assert ("grace period" in caplog.text) == (wait == "signal")
