@@ -172,7 +172,7 @@ export function outcome(row, { history, values, opened, filter }) {
   if (failure?.type === "CancellationError") return { status: "cancelled", note: "cancelled", failure };
   if (failure) return { status: "failed", note: row.isMessage ? "rejected" : "failed", failure };
   if (row.timedOut || (row.kind === "condition" && peek(row.event)?.length === 0)) return { status: "waiting", note: "timed out" };
-  if (row.isMessage) return { status: "message", note: row.reply ? "answered" : row.receipt ? "received" : "not received" };
+  if (row.isMessage) return { status: "message", note: row.reply ? "answered" : row.receipt ? "received" : history.run.status === "continued" ? "passed on" : "not received" };
   if (["sleep", "condition"].includes(row.kind)) return { status: "waiting" };
   return { status: row.kind === "step" ? "completed" : "neutral", note: row.note };
 }

@@ -39,7 +39,7 @@ export default {
         ["Build", run.build],
         ["Started", moment(run.startedAt)],
         [run.finishedAt ? "Duration" : "Running for", runTime(run)],
-        ["Owners so far", run.epoch > 1 && `${run.epoch}`],
+        ["Owners so far", run.execution === 1 && run.epoch > 1 && `${run.epoch}`],
         ["Execution", executions(run, newest)],
         ["Parent", run.parent && runLink(run.parent)],
         ["Fork of", run.forkedFrom],
