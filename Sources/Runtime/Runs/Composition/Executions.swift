@@ -63,7 +63,8 @@ extension RunMessages {
 
     /// Messages for the next execution: those that the body has not received, updates that it
     /// has not answered, and who has sent what.
-    package func continued(at time: Int64) -> RunMessages? {
+    /// - Parameter keepsNames: the senders of answered updates keep the updates' names; see `Sender.number(naming:)`.
+    package func continued(at time: Int64, keepsNames: Bool = false) -> RunMessages? {
         var next = RunMessages()
         var places: [StepKey: StepKey] = [:]
         for (name, box) in boxes.sorted() {
@@ -87,6 +88,9 @@ extension RunMessages {
             if let message = sender.message {
                 if let reply = messages[message]?.reply { answered.append((name, reply)) }
                 sender.message = places[message]
+                if keepsNames, sender.message == nil, name.text.utf8.starts(with: "update/".utf8) {
+                    sender.number = Sender.number(naming: message.name)
+                }
                 next.senders.insert(sender, for: name)
             }
             guard sender.message == nil, sender.isSingle(name) else { return }
@@ -108,6 +112,17 @@ extension RunMessages {
 }
 
 extension RunMessages.Sender {
+    /// An update's number is always 1. After its execution, that field holds a hash of its mailbox, because older workers
+    /// reject a new field.
+    fileprivate static func number(naming box: ByteText) -> UInt64 {
+        StableHash.hash(Array(box.text.utf8)) >> 32 | 1 << 32
+    }
+
+    /// Whether an earlier execution has answered this update ID under another name.
+    package func hasOtherName(than box: Mailbox) -> Bool {
+        box.kind == .update && number >> 32 == 1 && number != Self.number(naming: box.text)
+    }
+
     /// Whether no other message of this sender is to come: updates have an id each, and Flotilla makes names for
     /// senders that have none.
     fileprivate func isSingle(_ name: ByteText) -> Bool {

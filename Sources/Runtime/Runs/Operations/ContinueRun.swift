@@ -150,7 +150,8 @@ extension WorkflowState {
         next.isListed = former.isListed
         (next.gate, next.successor) = (former.gate, former.successor)
         if next.gate?.delayedUntil ?? 0 != 0 { next.gate?.follow(.parked) }
-        next.messages = former.messages?.continued(at: context.time)
+        next.messages = former.messages?.continued(
+            at: context.time, keepsNames: context.featureLevel >= FeatureLevel.release4)
         next.relations = closingRelations(former, at: context.time, isLast: false, keeping: Set(kept))?
             .continued(from: former.execution, keeping: kept)
         if !former.hasAnsweredCancellation, former.status != .cancelled { next.cancellation = former.cancellation }

@@ -121,9 +121,13 @@ extension MessageOperation.Sending: ReplicatedOperation {
     /// The answer to a message that the run was told before.
     private func repetition(in run: Run, _ last: RunMessages.Sender) throws(Refused) -> OperationResult {
         var result = OperationResult(wasDone: true)
+        var conflict: Refused {
+            Refused(.conflict, "'\(sender)' has told '\(workflowID)' something else under that id")
+        }
+        guard !last.hasOtherName(than: box) else { throw conflict }
         guard number == last.number, let message = last.message else { return result }
         guard message.name == box.text, run.messages?.messages[message]?.content == .value(value) else {
-            throw Refused(.conflict, "'\(sender)' has told '\(workflowID)' something else under that id")
+            throw conflict
         }
         result.messages = MessageResult(message: last.message)
         return result

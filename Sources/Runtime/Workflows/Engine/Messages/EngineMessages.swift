@@ -215,7 +215,8 @@ private enum UpdateLook: Sendable {
             return
         }
         if let reply = messages.answers[sender] {
-            self = .replied(reply.content)
+            let isOther = comparesName && messages.senders[sender]?.hasOtherName(than: box) == true
+            self = isOther ? .unknown : .replied(reply.content)
             return
         }
         guard let message = messages.senders[sender]?.message else {

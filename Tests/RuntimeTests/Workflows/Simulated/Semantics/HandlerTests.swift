@@ -473,4 +473,26 @@ import Testing
             #expect(try await simulation.status() == .completed)
         }
     }
+
+    @Test("after continue-as-new, an update's ID repeats its answer, and is refused for another update")
+    func reusedID() async throws {
+        let workflow = Semantics.workflow { context in
+            try await context.withHandlers([.on(Self.withdraw) { $0 }]) {
+                _ = try await context.receive(Semantics.proceed)
+            }
+            try await context.continueAsNew(0)
+        }
+        try await play([workflow]) { simulation in
+            let node = try simulation.node(1)
+            for _ in 0..<3 {
+                #expect(try await withdraw(5, node) == "5")
+                let error = await #expect(throws: WorkflowError.self) {
+                    try await node.update("run", WorkflowUpdate<Int, Int>("refund"), 5, updateID: "u5")
+                }
+                #expect(error?.code == .conflict)
+                try await simulation.signal("run", Semantics.proceed, 1)
+                await simulation.advance(by: .seconds(2))
+            }
+        }
+    }
 }
