@@ -59,12 +59,15 @@ let tidy = Workflow("tidy", version: 1) { (context: WorkflowContext) -> String i
 
 let cancelChildren = Workflow("cancel_children", version: 1) { (context: WorkflowContext) -> [String] in
     let first = try await context.child(tidy, id: "\(context.workflowID)-first")
-    let second = try await context.child(
-        tidy, id: "\(context.workflowID)-second", input: NoInput(), cancelsWithCaller: true)
     try await context.act("started")
     try await first.cancel()
     let cancelled = try await outcome { try await first.result() }
-    let late = try await outcome { try await context.withTimeout(moment) { try await second.result() } }
+    let late = try await outcome {
+        try await context.withTimeout(moment) {
+            try await context.runChild(
+                tidy, id: "\(context.workflowID)-second", input: NoInput(), cancelsWithCaller: true)
+        }
+    }
     try await context.act("end")
     return [cancelled, late]
 }

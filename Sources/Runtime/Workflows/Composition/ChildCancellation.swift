@@ -17,20 +17,31 @@ extension ChildWorkflow {
 }
 
 extension WorkflowContext {
-    /// Starts a child workflow that can be cancelled together with the code that waits for it.
+    /// Starts a child workflow, and waits for its output.
     ///
     /// ```swift
     /// let quote = try await context.withTimeout(.minutes(5)) {
-    ///     try await context.child(fetchQuote, input: order, cancelsWithCaller: true).result()
+    ///     try await context.runChild(fetchQuote, input: order, cancelsWithCaller: true)
     /// }
     /// ```
-    /// - Parameter cancelsWithCaller: if a timeout, a lost race or the run's cancellation ends the wait for the result, the
-    ///   child is cancelled, and the wait lasts until it has cleaned up. After a timeout or a race, you still get the result
-    ///   of a child that has completed or failed.
-    public func child<Input, Output>(
+    /// - Parameter cancelsWithCaller: if a timeout, a lost race or the run's cancellation ends this call, the child is
+    ///   cancelled, and the call lasts until it has cleaned up. After a timeout or a race, you still get the result of a
+    ///   child that has completed or failed. The default of `policy` is then `cancel` instead of `terminate`.
+    public func runChild<Input, Output>(
         _ workflow: Workflow<Input, Output>, name: String? = nil, id: String? = nil, input: Input,
         options: StartOptions = StartOptions(), attributes: [String: String] = [:],
-        whenParentEnds policy: ParentClosePolicy = .cancel, cancelsWithCaller: Bool
+        whenParentEnds policy: ParentClosePolicy? = nil, cancelsWithCaller: Bool = false
+    ) async throws -> Output {
+        try await child(
+            workflow, name: name, id: id, input: input, options: options, attributes: attributes,
+            whenParentEnds: policy ?? (cancelsWithCaller ? .cancel : .terminate), cancelsWithCaller: cancelsWithCaller
+        ).result()
+    }
+
+    /// Only a cancelled wait cancels the child, so the caller must wait for the result next.
+    package func child<Input, Output>(
+        _ workflow: Workflow<Input, Output>, name: String?, id: String?, input: Input, options: StartOptions,
+        attributes: [String: String], whenParentEnds policy: ParentClosePolicy, cancelsWithCaller: Bool
     ) async throws -> ChildWorkflow<Output> {
         func start() async throws -> ChildWorkflow<Output> {
             try await child(

@@ -43,7 +43,7 @@ import Testing
     func timeout(seconds: Int, completes: Bool) async throws {
         let code = code(completes: completes) { context, child in
             let result = try? await context.withTimeout(.seconds(seconds)) {
-                try await context.child(child, input: NoInput(), cancelsWithCaller: true).result()
+                try await context.runChild(child, input: NoInput(), cancelsWithCaller: true)
             }
             try await world.step(result == nil ? "timed out" : "completed", context)
         }
@@ -58,7 +58,7 @@ import Testing
     func cancelledParent() async throws {
         let code = code { context, child in
             try await world.book("trip", context) {
-                _ = try await context.child(child, input: NoInput(), cancelsWithCaller: true).result()
+                _ = try await context.runChild(child, input: NoInput(), cancelsWithCaller: true)
             }
         }
         try await play(code) { simulation in
@@ -74,7 +74,7 @@ import Testing
     func bug() async throws {
         @Sendable func version(hasBug: Bool) -> [any RegisterableWorkflow] {
             code { context, child in
-                async let result = context.child(child, id: "child", input: NoInput(), cancelsWithCaller: true).result()
+                async let result = context.runChild(child, id: "child", input: NoInput(), cancelsWithCaller: true)
                 try await world.step("first", context, seconds: 1)
                 if hasBug { throw Semantics.Declined() }
                 try await world.step("second", context)
@@ -92,7 +92,7 @@ import Testing
     func retry() async throws {
         let code = code { context, child in
             _ = try await context.withTimeout(.seconds(10)) {
-                try await context.child(child, id: "child", input: NoInput(), cancelsWithCaller: true).result()
+                try await context.runChild(child, id: "child", input: NoInput(), cancelsWithCaller: true)
             }
         }
         try await play(code) { simulation in
