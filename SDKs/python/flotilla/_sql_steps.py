@@ -174,7 +174,9 @@ class _SqlAttempt:
         try:
             self._attempt.committed = self._commit_once()
         except Exception as error:
-            if self._is_permanent:
+            is_refusal = isinstance(error, WrongState) and ENDED_BY_STEP in str(error)
+            # An abort can make the code end its transaction, and the next attempt may still succeed.
+            if self._is_permanent or (is_refusal and not self._attempt.is_aborted):
                 self._attempt.on_loop(functools.partial(self._attempt.fail, error, True))
             raise
         return self._attempt.committed[0]

@@ -174,6 +174,20 @@ async def test_a_step_that_cannot_be_recorded_rolls_back(bank, misuse, message):
     assert bank.cents == 0
 
 
+@pytest.mark.parametrize("end", [Session.commit, Session.rollback, lambda session: session.execute(text("ROLLBACK"))])
+async def test_a_step_that_ends_its_transaction_is_not_retried(bank, end):
+    attempts = []
+
+    @bank.step(retry=TWICE)
+    def pay(session) -> None:
+        attempts.append(flotilla.current_step().attempt)
+        add(session)
+        end(session)
+
+    assert "must not commit" in await result_of(calling(pay))
+    assert (attempts, bank.cents) == ([1], 0)
+
+
 async def test_a_step_that_has_sent_its_own_commit_and_failed_is_not_repeated(bank):
     pay = bank.step(retry=TWICE)(lambda session: [add(session), session.execute(text("COMMIT")), 1 / 0])
     assert "committed without a result" in await result_of(calling(pay))
