@@ -158,9 +158,16 @@ const (
 
 func (p ParentPolicy) apply(o *options) string { o.set("whenParentEnds", p); return "ParentPolicy" }
 
-// CancelWithCaller cancels a child if the wait for its result is cancelled, as by a Timeout or Future.Cancel. That wait
-// then lasts until the child has cleaned up. The default ParentPolicy becomes CancelWithParent.
-func CancelWithCaller() Option { return member("CancelWithCaller", "cancelsWithCaller", true) }
+// CancelWithCaller cancels the child if RunChild is cancelled, as by a Timeout or Future.Cancel. That call then lasts
+// until the child has cleaned up. The default ParentPolicy becomes CancelWithParent. StartChild refuses this option.
+func CancelWithCaller() Option { return cancelWithCaller{} }
+
+type cancelWithCaller struct{}
+
+func (cancelWithCaller) apply(o *options) string {
+	o.set("cancelsWithCaller", true)
+	return "CancelWithCaller"
+}
 
 // NoWait makes Child.Cancel return as soon as the request is durable.
 func NoWait() Option { return member("NoWait", "wait", false) }

@@ -182,15 +182,26 @@ func (h handle) perform(w *Context, f wire.Frame, o *options, prepare func(*call
 	return w.perform(f, o, prepare)
 }
 
+const childOptions = "ID, Named, WithAttributes, StartOptions, DebounceMax, ParentPolicy, WithHeaders"
+
 // StartChild starts a run as a child of the calling workflow.
 //
-// Options: ID, Named, WithAttributes, StartOptions, DebounceMax, ParentPolicy, WithHeaders, CancelWithCaller.
+// Options: ID, Named, WithAttributes, StartOptions, DebounceMax, ParentPolicy, WithHeaders.
 func (wf *Workflow[I, O]) StartChild(w *Context, input I, opts ...Option) (*Child[O], error) {
-	o, err := collect("StartChild",
-		"ID, Named, WithAttributes, StartOptions, DebounceMax, ParentPolicy, WithHeaders, CancelWithCaller", opts)
+	for _, option := range opts {
+		if _, is := option.(cancelWithCaller); is {
+			return nil, newError(ErrInvalidInput, "StartChild does not take the option CancelWithCaller; "+
+				"use RunChild, in branches for several children, or cancel the child in cleanup")
+		}
+	}
+	o, err := collect("StartChild", childOptions, opts)
 	if err != nil {
 		return nil, err
 	}
+	return wf.startChild(w, input, o)
+}
+
+func (wf *Workflow[I, O]) startChild(w *Context, input I, o options) (*Child[O], error) {
 	o.nameAs("name")
 	o.set("version", wf.version)
 	payload, err := encodeIn(w, input, "the input of '"+wf.name+"'")
@@ -228,8 +239,14 @@ func (c *Child[O]) Cancel(w *Context, opts ...Option) error {
 }
 
 // RunChild is StartChild followed by Result.
+//
+// Options: those of StartChild, and CancelWithCaller.
 func (wf *Workflow[I, O]) RunChild(w *Context, input I, opts ...Option) (output O, err error) {
-	child, err := wf.StartChild(w, input, opts...)
+	o, err := collect("RunChild", childOptions+", CancelWithCaller", opts)
+	if err != nil {
+		return output, err
+	}
+	child, err := wf.startChild(w, input, o)
 	if err != nil {
 		return output, err
 	}

@@ -97,9 +97,8 @@ var cancelChildren = simple("cancel_children", func(w *flotilla.Context) ([]stri
 	if err != nil {
 		return nil, err
 	}
-	second, err := tidy.StartChild(w, flotilla.None{}, flotilla.ID(w.WorkflowID()+"-second"), flotilla.CancelWithCaller())
-	if err != nil {
-		return nil, err
+	second := func(w *flotilla.Context) (string, error) {
+		return tidy.RunChild(w, flotilla.None{}, flotilla.ID(w.WorkflowID()+"-second"), flotilla.CancelWithCaller())
 	}
 	if _, err := act(w, "started"); err != nil {
 		return nil, err
@@ -107,7 +106,7 @@ var cancelChildren = simple("cancel_children", func(w *flotilla.Context) ([]stri
 	if err := first.Cancel(w); err != nil {
 		return nil, err
 	}
-	return end(w, []string{outcome(first.Result(w)), outcome(flotilla.Timeout(w, moment, second.Result))})
+	return end(w, []string{outcome(first.Result(w)), outcome(flotilla.Timeout(w, moment, second))})
 })
 
 var throttled = simple("throttled", func(w *flotilla.Context) (int, error) {

@@ -88,11 +88,10 @@ final class Handlers {
 
     static List<String> cancelChildren(WorkflowContext w) throws Exception {
         Child<String> first = w.child(TIDY, null, id(w, "first"));
-        Child<String> second = w.child(TIDY, null, id(w, "second").cancelWithCaller());
         act(w, "started");
         first.cancel();
         String cancelled = outcome(first::result);
-        String late = outcome(() -> w.withTimeout(MOMENT, second::result));
+        String late = outcome(() -> w.withTimeout(MOMENT, () -> w.runChild(TIDY, null, id(w, "second").cancelWithCaller())));
         act(w, "end");
         return List.of(cancelled, late);
     }

@@ -79,13 +79,12 @@ async def tidy() -> str:
 async def cancel_children() -> list[str]:
     id = flotilla.current_run().id
     first = await flotilla.start_child(tidy, id=f"{id}-first")
-    second = await flotilla.start_child(tidy, id=f"{id}-second", cancel_with_caller=True)
     await act("started")
     await first.cancel()
 
     async def wait_briefly() -> str:
         async with flotilla.timeout(MOMENT):
-            return await second.result()
+            return await flotilla.child(tidy, id=f"{id}-second", cancel_with_caller=True)
 
     outcomes = [await outcome(first.result()), await outcome(wait_briefly())]
     await act("end")

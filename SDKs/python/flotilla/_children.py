@@ -1,7 +1,7 @@
 """Calls from a workflow to child workflows, objects and task workers."""
 
 from collections.abc import Mapping
-from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, overload
+from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, cast, overload
 
 from . import _encoding, _headers
 from . import _frames as frames
@@ -39,7 +39,12 @@ class ChildSettings(TypedDict, total=False):
     when_parent_ends: Literal["terminate", "cancel", "abandon"]
     #: Added to the headers that the child inherits.
     headers: Mapping[str, str] | None
-    #: Whether cancelling a wait for the result cancels the child. That wait then lasts until the child has finished.
+
+
+class AwaitedChildSettings(ChildSettings, total=False):
+    """The keywords of `child`."""
+
+    #: Whether cancelling the call cancels the child. The call then lasts until the child has finished.
     cancel_with_caller: bool
 
 
@@ -94,7 +99,18 @@ async def start_child(
     **settings: Unpack[ChildSettings],
 ) -> Child[Any]:
     """Starts a child workflow exactly once, and returns after it has started."""
-    if unknown := settings.keys() - ChildSettings.__annotations__.keys():
+    if "cancel_with_caller" in settings:
+        raise TypeError(
+            "start_child does not take cancel_with_caller; use flotilla.child, in branches (asyncio tasks) for "
+            "several children, or cancel the child in cleanup"
+        )
+    return await _start(workflow, input, returns, cast(AwaitedChildSettings, settings))
+
+
+async def _start(
+    workflow: Workflow[Any, Any] | str, input: object, returns: object, settings: AwaitedChildSettings
+) -> Child[Any]:
+    if unknown := settings.keys() - AwaitedChildSettings.__annotations__.keys():
         raise TypeError(f"a child has no setting {min(unknown)!r}")
     name, version = identify(workflow, settings.get("version"))
     decode = decoder(returns) if isinstance(workflow, str) else workflow._output.decode
@@ -120,18 +136,18 @@ async def start_child(
 
 
 @overload
-async def child(workflow: Workflow[In, Out], input: In, **settings: Unpack[ChildSettings]) -> Out: ...
+async def child(workflow: Workflow[In, Out], input: In, **settings: Unpack[AwaitedChildSettings]) -> Out: ...
 @overload
-async def child(workflow: Workflow[None, Out], **settings: Unpack[ChildSettings]) -> Out: ...
+async def child(workflow: Workflow[None, Out], **settings: Unpack[AwaitedChildSettings]) -> Out: ...
 @overload
 async def child(
-    workflow: str, input: object = None, *, returns: object = Any, **settings: Unpack[ChildSettings]
+    workflow: str, input: object = None, *, returns: object = Any, **settings: Unpack[AwaitedChildSettings]
 ) -> Any: ...
 async def child(
-    workflow: Any, input: object = None, *, returns: object = Any, **settings: Unpack[ChildSettings]
+    workflow: Any, input: object = None, *, returns: object = Any, **settings: Unpack[AwaitedChildSettings]
 ) -> Any:
     """Starts a child workflow, and waits for its output."""
-    return await (await start_child(workflow, input, returns=returns, **settings)).result()
+    return await (await _start(workflow, input, returns, settings)).result()
 
 
 @overload

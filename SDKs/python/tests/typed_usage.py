@@ -56,6 +56,8 @@ async def clients() -> None:
     assert_type(await node.start(repeat, "a"), flotilla.Run[str])
     assert_type(await node.start(nightly), flotilla.Run[None])
     assert_type(await flotilla.child(repeat.bind("a", times=2)), str)
+    assert_type(await flotilla.child(repeat.bind("a", times=2), cancel_with_caller=True), str)
+    await flotilla.start_child("repeat", cancel_with_caller=True)  # type: ignore[call-overload]
     assert_type(await transfer("a", cents=1), int)
     assert_type(await run.update(add.bind("tea", count=2)), int)
     assert_type(await run.get_update(add, "u").result(), int)

@@ -31,8 +31,9 @@ public final class ChildOptions {
     }
 
     /**
-     * Cancels the child if a timeout, or the cancellation of a branch or the run, ends the wait for its result. That wait
+     * Cancels the child if a timeout, or the cancellation of a branch or the run, reaches {@code runChild}. That call
      * then lasts until the child has cleaned up. The default of {@link #whenParentEnds} becomes {@code CANCEL}.
+     * {@code child} refuses this option.
      */
     public ChildOptions cancelWithCaller() {
         return new ChildOptions(json.with("cancelsWithCaller", true));

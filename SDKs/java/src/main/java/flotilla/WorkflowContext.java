@@ -413,6 +413,22 @@ public final class WorkflowContext extends RunContext {
 
     /** Starts a child workflow with options. */
     public <I, O> Child<O> child(Workflow<I, O> workflow, I input, ChildOptions options) {
+        Check.that(!options.json.members().containsKey("cancelsWithCaller"), "child does not take cancelWithCaller; "
+                + "use runChild, in branches for several children, or cancel the child in cleanup");
+        return startChild(workflow, input, options);
+    }
+
+    /** Starts a child workflow, and waits for its {@linkplain Child#result output}. */
+    public <I, O> O runChild(Workflow<I, O> workflow, I input) {
+        return runChild(workflow, input, ChildOptions.defaults());
+    }
+
+    /** Runs a child workflow with options, which may include {@link ChildOptions#cancelWithCaller}. */
+    public <I, O> O runChild(Workflow<I, O> workflow, I input, ChildOptions options) {
+        return startChild(workflow, input, options).result();
+    }
+
+    private <I, O> Child<O> startChild(Workflow<I, O> workflow, I input, ChildOptions options) {
         Frame call = new Frame(Wire.CHILD, workflow.name()).payload(encode(input, workflow.input, workflow.name()));
         return new Child<>(this, workflow.output, execution.host.interceptors.call(InterceptedCall.Kind.CHILD, workflowId(),
                 execution.fiber(), call, options.json.with("version", workflow.version())));

@@ -47,7 +47,7 @@ class ChildTest {
     }
 
     private String linked(WorkflowContext w) {
-        return w.child(tidy, null, ChildOptions.defaults().cancelWithCaller()).result();
+        return w.runChild(tidy, null, ChildOptions.defaults().cancelWithCaller());
     }
 
     @Test
@@ -87,5 +87,25 @@ class ChildTest {
             loser.cancel();
             return loser.join();
         }));
+    }
+
+    @Test
+    void aTimeoutCancelsTwoChildrenInBranches() {
+        assertEquals(List.of("clean", "clean", "TIMED_OUT"), effectsOf(false, w -> w.withTimeout(Duration.ofSeconds(1), () -> {
+            Branch<String> first = w.fork(() -> linked(w));
+            Branch<String> second = w.fork(() -> linked(w));
+            return first.join() + second.join();
+        })));
+    }
+
+    @Test
+    void runChildReturnsTheOutput() {
+        var quick = workflow("quick", w -> "done");
+        assertEquals("done", outputOf(w -> w.runChild(quick, null), quick));
+    }
+
+    @Test
+    void childRefusesToCancelWithItsCaller() {
+        assertEquals(List.of("INVALID_INPUT"), effectsOf(false, w -> w.child(tidy, null, ChildOptions.defaults().cancelWithCaller())));
     }
 }

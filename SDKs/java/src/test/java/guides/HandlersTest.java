@@ -118,7 +118,7 @@ class HandlersTest extends Shop {
             child.cancel(); // Waits for its cleanup. requestCancel() does not.
 
             ChildOptions options = ChildOptions.defaults().cancelWithCaller();
-            String quote = w.withTimeout(Duration.ofMinutes(5), () -> w.child(FETCH_QUOTE, order, options).result());
+            String quote = w.withTimeout(Duration.ofMinutes(5), () -> w.runChild(FETCH_QUOTE, order, options));
             // end snippet
             return quote;
         }, FETCH_QUOTE);
