@@ -80,6 +80,8 @@ class Transaction(NamedTuple):
     lend: Callable[[Canceller], contextlib.AbstractContextManager[object]] | None
     #: Raises if the function has done something that must not commit. The step then fails permanently.
     check: Callable[[], None] = lambda: None
+    #: Whether the user's listeners run between the last statement and the commit.
+    has_listeners: Callable[[], bool] = lambda: False
 
 
 #: Opens a transaction, which commits unless its block raises.
@@ -168,7 +170,7 @@ class _SqlAttempt:
     def __init__(self, attempt: Attempt, begin: Begin, max_payload: int, sleep: Callable[[float], None]) -> None:
         self._attempt, self._begin, self._max_payload, self._sleep = attempt, begin, max_payload, sleep
         self._row = {"key": hashlib.sha256(attempt.key).hexdigest(), "token": StepContext(attempt).fencing_token}
-        self._is_permanent = False
+        self._is_permanent = self._needs_proof = False
 
     def run(self) -> Any:
         try:
@@ -188,7 +190,8 @@ class _SqlAttempt:
         while True:
             self._set_settling(False)
             try:
-                return self._with_row(_CLAIM + os.urandom(16).hex().encode(), self._write)
+                outcome = self._with_row(_CLAIM + os.urandom(16).hex().encode(), self._write)
+                break
             except (Exception, asyncio.CancelledError) as error:
                 if attempt.is_settling and (stored := self._settle()):
                     log.warning("step %s has committed despite an error", attempt.invocation.name, exc_info=error)
@@ -197,6 +200,12 @@ class _SqlAttempt:
                 if conflicts == _CONFLICTS_MAX or not _is_conflict(error):
                     raise
             self._sleep(_backoff(conflicts))
+        if not self._needs_proof:
+            return outcome
+        # PostgreSQL answers the commit of an aborted transaction with a rollback, and no error.
+        if not (stored := self._settle()):
+            raise WrongState("the transaction was rolled back; a listener that catches a SQL error needs a savepoint")
+        return outcome if stored == outcome[1] else self._restore(stored)
 
     def _set_settling(self, is_settling: bool) -> None:
         # `abort` uses the two flags in the other order, so an abandoned attempt never commits.
@@ -221,6 +230,7 @@ class _SqlAttempt:
             raise
         if transaction.execute(_STORE, self._row | {"result": payload, "claim": claim}).rowcount != 1:
             raise WrongState(ENDED_BY_STEP)
+        self._needs_proof = transaction.has_listeners()
         self._set_settling(True)
         return result, payload, flags
 

@@ -96,7 +96,13 @@ def _begin(sessions: Callable[[], Any], is_async: bool, function: Callable[[Any]
         if _autocommits(connection):
             raise InvalidConfiguration("a SQL step needs a transaction, but its engine is in autocommit mode")
         lend = None if is_async else functools.partial(_lend, connection)
-        yield Transaction(connection.dialect.name, lambda sql, row: connection.execute(text(sql), row), call, lend)
+        yield Transaction(
+            connection.dialect.name,
+            lambda sql, row: connection.execute(text(sql), row),
+            call,
+            lend,
+            has_listeners=lambda: bool(session.dispatch.before_commit or connection.engine.dispatch.commit),
+        )
 
 
 def _lend(connection: Connection, canceller: Canceller) -> contextlib.AbstractContextManager[None]:

@@ -207,6 +207,20 @@ async def test_a_swallowed_error_fails_the_step_unless_a_savepoint_contains_it(b
     assert bank.cents == 1
 
 
+@only_postgres
+@pytest.mark.parametrize(("divisor", "cents"), [(0, 0), (1, 1)])
+async def test_a_listener_that_aborts_the_transaction_before_its_commit_fails_the_step(bank, divisor, cents):
+    @event.listens_for(bank.sessions, "before_commit")
+    def audit(session):
+        if session.info:
+            with contextlib.suppress(DBAPIError):
+                session.execute(text(f"SELECT 1 / {divisor}"))
+
+    result = await result_of(calling(bank.step()(add)))
+    assert result == "1" if cents else "rolled back" in result
+    assert bank.cents == cents
+
+
 async def test_autocommit_is_refused(bank):
     sessions = sessionmaker(bank.engine.execution_options(isolation_level="AUTOCOMMIT"))
     assert "autocommit" in await result_of(calling(flotilla.sqlalchemy.step(sessions)(add)))
