@@ -35,4 +35,5 @@ def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Ite
     running_server.reset()
     yield running_server
     logged = [each.getMessage() for each in caplog.get_records("call") if each.name.startswith(("flotilla", "asyncio"))]
-    assert [line for line in logged if not re.search("has failed|paused|data in memory", line)] == []
+    expected = "(has|run) failed|paused|data in memory|for a call of tool"
+    assert [line for line in logged if not re.search(expected, line)] == []

@@ -22,6 +22,10 @@ class ModelServer(ThreadingHTTPServer):
         self.requests: list[dict[str, Any]] = []
         #: The statuses and headers of the next responses.
         self.failures: list[tuple[int, dict[str, str]]] = []
+        #: The next messages and their finish reasons, in place of the script's.
+        self.replies: list[tuple[dict[str, Any], str]] = []
+        #: The number of streams that end before their first chunk.
+        self.empty = 0
         #: The number of streams that end cleanly, but without a finish reason.
         self.unfinished = 0
         #: The last bytes of those streams.
@@ -30,6 +34,11 @@ class ModelServer(ThreadingHTTPServer):
         self.stalls = False
         #: The connection of that answer.
         self.stalled: socket.socket | None = None
+
+
+def call_of(name: str, arguments: str) -> dict[str, Any]:
+    function = {"name": name, "arguments": arguments}
+    return {"tool_calls": [{"index": 0, "id": "call", "type": "function", "function": function}]}
 
 
 def _text(content: Any) -> str:
@@ -80,6 +89,11 @@ class _Handler(BaseHTTPRequestHandler):
                 # The client library's own retries would hide those under test.
                 self._begin(status, "application/json", headers | {"x-should-retry": "false"})
                 self.wfile.write(b'{"error": {"message": "no"}}')
+            elif self.server.empty:
+                self.server.empty -= 1
+                self._begin(200, "text/event-stream", {})
+            elif self.server.replies:
+                self._answer(request, *self.server.replies.pop(0))
             elif self.path.endswith("/responses"):
                 self._respond(request)
             else:
@@ -113,10 +127,10 @@ class _Handler(BaseHTTPRequestHandler):
             place = {"sequence_number": number, "item_id": "item", "output_index": 0, "content_index": 0}
             self.wfile.write(f"data: {json.dumps(event | place)}\n\n".encode())
 
-    def _answer(self, request: dict[str, Any], reply: dict[str, Any]) -> None:
+    def _answer(self, request: dict[str, Any], reply: dict[str, Any], reason: str = "") -> None:
         head = {"id": uuid.uuid4().hex, "created": 1, "model": request["model"]}
         usage = {"usage": {"prompt_tokens": 2, "completion_tokens": 1, "total_tokens": 3}}
-        end = {"index": 0, "finish_reason": "stop" if "content" in reply else "tool_calls"}
+        end = {"index": 0, "finish_reason": reason or ("stop" if "content" in reply else "tool_calls")}
         if not request.get("stream"):
             self._begin(200, "application/json", {})
             choice = end | {"message": {"role": "assistant", "content": None} | reply}
@@ -142,5 +156,5 @@ class _Handler(BaseHTTPRequestHandler):
             self.server.unfinished -= 1
             self.wfile.write(self.server.tail)
             return
-        send(end | {"delta": {}}, **usage)
+        send(end | {"delta": {}}, **usage if request.get("stream_options", {}).get("include_usage") else {})
         self.wfile.write(b"data: [DONE]\n\n")

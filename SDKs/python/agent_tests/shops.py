@@ -13,13 +13,13 @@ import flotilla.agents
 Ask = Callable[[str], Awaitable[Any]]
 
 
-def pydantic_shop(*tools: Any, **options: Any) -> Ask:
+def pydantic_shop(*tools: Any, guarded: str = "refund", **options: Any) -> Ask:
     from pydantic_ai import Agent, Tool
 
     from flotilla.pydantic_ai import Durability, ToolOptions
 
     durability = Durability(tools={each.__name__: ToolOptions(**options) for each in tools})
-    declared = [Tool(each, requires_approval=each.__name__ == "refund") for each in tools]
+    declared = [Tool(each, requires_approval=each.__name__ == guarded) for each in tools]
     agent = Agent("openai-chat:mock", name="shop", tools=declared, capabilities=[durability])
 
     async def ask(script: str) -> str:
@@ -28,13 +28,13 @@ def pydantic_shop(*tools: Any, **options: Any) -> Ask:
     return ask
 
 
-def openai_shop(*tools: Any, **options: Any) -> Ask:
+def openai_shop(*tools: Any, guarded: str = "refund", **options: Any) -> Ask:
     import agents
 
     from flotilla.openai_agents import model, run, tool
 
     agents.set_default_openai_api("chat_completions")
-    declared = [agents.function_tool(each, needs_approval=each.__name__ == "refund") for each in tools]
+    declared = [agents.function_tool(each, needs_approval=each.__name__ == guarded) for each in tools]
     agent = agents.Agent(name="shop", model=model("mock"), tools=[tool(each, **options) for each in declared])
 
     async def ask(script: str) -> str:
@@ -43,7 +43,7 @@ def openai_shop(*tools: Any, **options: Any) -> Ask:
     return ask
 
 
-def langgraph_shop(*tools: Any, **options: Any) -> Ask:
+def langgraph_shop(*tools: Any, guarded: str = "refund", **options: Any) -> Ask:
     from langchain.agents import create_agent
     from langchain_core.tools import tool as declare
     from langchain_openai import ChatOpenAI
@@ -51,7 +51,7 @@ def langgraph_shop(*tools: Any, **options: Any) -> Ask:
     from flotilla.langgraph import model, tool
 
     declared = [declare(each, description="A tool.") for each in tools]
-    wrapped = [tool(each, needs_approval=each.name == "refund", **options) for each in declared]
+    wrapped = [tool(each, needs_approval=each.name == guarded, **options) for each in declared]
     agent = create_agent(model(ChatOpenAI(model="mock")), wrapped)
 
     async def ask(script: str) -> str:
@@ -110,10 +110,14 @@ async def replayed_in_reverse(ask: Ask, *scripts: str) -> Any:
 
 async def refusal_of(ask: Ask, script: str = "") -> str:
     async with started(ask, script, replays=False) as run:
-        while (facts := await run.describe())["status"] != "paused":
-            assert facts["status"] not in ("completed", "failed"), facts
-            await asyncio.sleep(0.01)
-        return facts["reason"]
+        return await reason_for_pause(run)
+
+
+async def reason_for_pause(run: flotilla.Run[Any]) -> str:
+    while (facts := await run.describe())["status"] != "paused":
+        assert facts["status"] not in ("completed", "failed"), facts
+        await asyncio.sleep(0.01)
+    return facts["reason"]
 
 
 async def events_of(run: flotilla.Run[Any], kind: Any = object, count: int | None = None) -> list[Any]:

@@ -11,6 +11,7 @@ from pydantic import BaseModel
 import flotilla
 from flotilla.agents import Text, answer, approval, events, is_transient, retry_after, text_writer
 from flotilla.agents._calls import Options, record
+from flotilla.agents._context import own_context
 from shops import events_of, replayed_in_reverse, result_of, started
 
 pytestmark = pytest.mark.flotilla
@@ -85,6 +86,7 @@ async def test_a_failed_call_keeps_its_changes_and_its_class(size: int) -> None:
         booking = Booking(days := [], object())
 
         async def body() -> None:
+            booking = own_context.get()
             booking.days.append(date(2030, 1, 2))
             booking.note = "x" * size
             raise TypeError("late")
@@ -100,7 +102,7 @@ async def test_a_change_that_a_replay_cannot_restore_is_refused() -> None:
     booking = Booking([], object())
 
     async def body() -> None:
-        booking.note = date(2030, 1, 2)
+        own_context.get().note = date(2030, 1, 2)
 
     with pytest.raises(flotilla.RunFailed, match="annotate that field"):
         await result_of(lambda _: record("book", body, Options(), context=booking))
@@ -126,6 +128,7 @@ async def test_an_alias_follows_an_object_that_is_changed_moved_or_replaced() ->
         customer = Customer(cart := Cart([first := Line(count=1), second := Line(count=2)]), notes := ["old"])
 
         async def body() -> None:
+            customer = own_context.get()
             del customer.cart.lines[0]
             customer.cart.lines[0].count += 5
             customer.notes = ["new"]
@@ -136,41 +139,18 @@ async def test_an_alias_follows_an_object_that_is_changed_moved_or_replaced() ->
     assert await result_of(shop) == [1, 1, 7, "old", "new"]
 
 
-@pytest.mark.parametrize("writer", ["slow", "fast"])
-async def test_a_crash_among_parallel_calls_is_refused_only_if_a_change_may_repeat(writer: str) -> None:
-    began, crashed = asyncio.Event(), asyncio.Event()
+async def test_parallel_calls_may_change_different_items_of_a_list() -> None:
+    async def shop(_: str) -> Any:
+        cart = Cart([first := Line(count=1), Line(count=2)])
 
-    async def both(_: str) -> Any:
-        items: list[str] = []
+        async def edit(index: int) -> None:
+            own_context.get().lines[index].count += 10
+            own_context.get().lines.append(Line(count=0))
 
-        async def slow() -> None:
-            await fast_began.wait()
-            items.extend({"slow"} & {writer})
-            began.set()
-            await crashed.wait()
+        await asyncio.gather(*(record("edit", lambda n=n: edit(n), Options(), n, cart) for n in (0, 1)))
+        return [first.count, *(each.count for each in cart.lines)]
 
-        async def fast() -> None:
-            fast_began.set()
-            await began.wait()
-            items.extend({"fast"} & {writer})
-
-        task = asyncio.create_task(record("slow", slow, Options(), context=items))
-        await record("fast", fast, Options(), context=items)
-        await events.emit(Text("recorded"))
-        await task
-        return items
-
-    fast_began = asyncio.Event()
-    async with started(both) as run:
-        await events_of(run, Text, 1)
-        await run._session.crash(1)
-        crashed.set()
-        await run._session.restart(1)
-        if writer == "fast":
-            assert await run.result(timeout=30) == ["fast"]
-        else:
-            with pytest.raises(flotilla.RunFailed, match="twice"):
-                await run.result(timeout=30)
+    assert await result_of(shop) == [11, 11, 12, 0, 0]
 
 
 async def test_a_replay_in_another_order_gives_each_approval_its_answer(caplog: pytest.LogCaptureFixture) -> None:
@@ -180,3 +160,16 @@ async def test_a_replay_in_another_order_gives_each_approval_its_answer(caplog: 
     assert await replayed_in_reverse(ask, "denied", "granted") == {"denied": False, "granted": True}
     # The engine warns of the other order.
     caplog.clear()
+
+
+async def test_an_error_of_the_system_keeps_its_file_names() -> None:
+    async def body() -> None:
+        raise FileNotFoundError(2, "Missing", "a", None, "b")
+
+    async def move(_: str) -> Any:
+        try:
+            await record("move", body, Options())
+        except FileNotFoundError as error:
+            return [error.filename, str(error)]
+
+    assert await result_of(move) == ["a", "[Errno 2] Missing: 'a' -> 'b'"]

@@ -257,3 +257,26 @@ async def test_an_idle_timeout_uses_the_time_of_the_workflow() -> None:
     graph = StateGraph(dict).add_node(node, timeout=TimeoutPolicy(idle_timeout=90)).add_edge(START, "node").compile()
     with pytest.raises(flotilla.RunFailed, match="NodeTimeoutError"):
         await result_of(lambda _: graph.ainvoke({}))
+
+
+@pytest.mark.parametrize("is_interrupt", [True, False])
+async def test_a_failed_tool_repeats_for_a_retry_but_not_for_an_interrupt(is_interrupt: bool) -> None:
+    calls = []
+
+    @tool
+    async def send() -> None:
+        """Sends."""
+        calls.append(1)
+        if len(calls) == 1:
+            raise ValueError
+
+    async def body() -> None:
+        try:
+            await send.ainvoke({})
+        except ValueError:
+            if not is_interrupt:
+                raise
+        confirm()
+
+    await result_of_node(body)
+    assert len(calls) == (1 if is_interrupt else 2)

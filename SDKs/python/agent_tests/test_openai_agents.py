@@ -161,3 +161,13 @@ async def test_what_a_replay_would_repeat_is_refused(server: ModelServer) -> Non
     memory.close()
     assert "run_streamed" in await refusal_of(stream)
     assert server.requests == []
+
+
+async def test_a_lost_at_most_once_mcp_server_ends_the_agent(server: ModelServer) -> None:
+    command = {"command": sys.executable, "args": [mcp_shop.__file__, "exit"]}
+    with pytest.raises(flotilla.InvalidInput, match="max_retry_attempts"):
+        mcp_server(MCPServerStdio(command, max_retry_attempts=1), at_most_once=True)
+    async with MCPServerStdio(command) as mcp:
+        with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+            await result_of(output(shop(mcp_servers=[mcp_server(mcp, at_most_once=True)])), "stock;stock")
+    assert len(server.requests) == 1

@@ -61,17 +61,17 @@ async def test_structured_output_and_messages_with_their_times_and_ids_replay(se
 async def test_parallel_delegates_keep_their_usage_and_their_changes(inline: bool) -> None:
     expert = shop()
 
-    async def consult(ctx: RunContext[dict[str, int]]) -> str:
-        ctx.deps["consulted"] += 1
+    async def consult(ctx: RunContext[dict[str, list[int]]]) -> str:
+        ctx.deps["consulted"].append(1)
         return (await expert.run("hello", usage=ctx.usage)).output
 
     agent = shop(Durability(tools={"consult": ToolOptions(inline=inline)}), tools=[consult])
 
     async def ask(script: str) -> Any:
-        result = await agent.run(script, deps=(deps := {"consulted": 0}))
+        result = await agent.run(script, deps=(deps := {"consulted": []}))
         return [result.usage.requests, deps["consulted"]]
 
-    assert await result_of(ask, "consult consult") == [4, 2]
+    assert await result_of(ask, "consult consult") == [4, [1, 1]]
 
 
 async def test_a_fallback_sees_the_models_own_error(server: ModelServer) -> None:
@@ -150,3 +150,8 @@ async def test_an_inline_tool_with_a_prefix_emits_its_events() -> None:
     agent = shop(Durability(tools={"refund": ToolOptions(inline=True)}), toolsets=[toolset])
     async with started(output(agent), "till_refund") as run:
         assert [each.result for each in await events_of(run, flotilla.agents.ToolResult)] == ["refunded"]
+
+
+async def test_the_timeout_of_an_inline_tool_is_refused() -> None:
+    agent = shop(Durability(tools={"refund": ToolOptions(inline=True)}), tools=[Tool(refund, timeout=5)])
+    assert "flotilla.timeout" in await refusal_of(output(agent), "refund")

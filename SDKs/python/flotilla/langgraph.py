@@ -9,7 +9,7 @@ from copy import deepcopy
 from typing import Any, TypeVar, overload
 
 from langchain_core import tools
-from langchain_core.callbacks import AsyncCallbackHandler, AsyncCallbackManagerForLLMRun
+from langchain_core.callbacks import AsyncCallbackManagerForLLMRun
 from langchain_core.language_models import BaseChatModel
 from langchain_core.messages import ToolMessage, message_to_dict, messages_from_dict
 from langchain_core.outputs import ChatGeneration, ChatResult
@@ -24,9 +24,12 @@ from pydantic_core import to_jsonable_python
 from ._encoding import Duration
 from ._execution import in_workflow, required
 from ._steps import Retry
-from .agents import MODEL_RETRY, ToolCall, _langgraph_hooks, approval, text_writer
+from .agents import MODEL_RETRY, ToolCall, _langgraph_hooks, text_writer
+from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, refuse, request_model
+from .agents._context import own_context
 from .agents._langgraph_nodes import RUNTIME, once
+from .agents._langgraph_streams import EMPTY, Tokens, prepared
 from .agents._replay import digest
 from .agents._retries import for_model
 from .errors import Rejected, Unencodable, WrongState
@@ -72,23 +75,6 @@ def _detach(config: Any) -> Any:
 # Models
 
 
-class _Tokens(AsyncCallbackHandler):
-    """Takes a model's tokens. The two `tap_output` methods make LangChain stream the request."""
-
-    def __init__(self, write: Callable[[str], None]) -> None:
-        self._write = write
-        self.has_streamed = False
-
-    async def on_llm_new_token(self, token: Any, *, chunk: Any = None, **details: Any) -> None:
-        self.has_streamed = True
-        self._write(str(chunk.text if chunk else token))
-
-    def tap_output_iter(self, run_id: uuid.UUID, output: object) -> object:
-        return output
-
-    tap_output_aiter = tap_output_iter
-
-
 def _content(message: Any) -> object:
     """Leaves out the IDs that LangChain draws for content blocks."""
     if isinstance(message.content, str):
@@ -96,11 +82,9 @@ def _content(message: Any) -> object:
     return [block | {"id": None} if isinstance(block, dict) else block for block in message.content]
 
 
-def _strict(chat: M) -> M:
-    """Requires a finish reason from any server of OpenAI's protocols. Other models may have no such signal."""
-    if chat.require_finish_signal is None and any(base.__name__ == "BaseChatOpenAI" for base in type(chat).__mro__):
-        return chat.model_copy(update={"require_finish_signal": True})
-    return chat
+def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
+    calls = recorded["messages"][0]["data"].get("tool_calls", ())
+    return [ToolCall(each["id"] or "", each["name"], each["args"]) for each in calls]
 
 
 def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
@@ -118,18 +102,28 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         async def request() -> Any:
             _detach(None)
             async with text_writer() as write:
-                tokens = _Tokens(write)
+                tokens = Tokens(write)
                 # langchain-openai warns about each structured answer that it streams.
                 handlers: list[Any] = [tokens] if stream and "response_format" not in kwargs else []
                 manager = AsyncCallbackManagerForLLMRun(run_id=uuid.uuid4(), handlers=handlers, inheritable_handlers=[])
-                result = await base._agenerate_with_cache(_strict(self), messages, stop, manager, **kwargs)
+                try:
+                    result = await base._agenerate_with_cache(prepared(self), messages, stop, manager, **kwargs)
+                except ValueError as error:
+                    if str(error) == EMPTY:
+                        raise ConnectionError("the model's stream has ended before its first chunk") from error
+                    raise
+                tokens.correct(result.generations[0].message)
                 if stream and not tokens.has_streamed:
                     write(result.generations[0].text)
             answers = [message_to_dict(each.message) for each in result.generations]
             return to_jsonable_python({"messages": answers, "details": result.llm_output})
 
+        async def start(config: object) -> Any:
+            answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
+            return await request_model(request, options, identity, answered, _calls_in)
+
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])
-        recorded = await once(ensure_config(), "model", identity, lambda _: request_model(request, options, identity))
+        recorded = await once(ensure_config(), "model", identity, start)
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
         generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]
@@ -216,16 +210,29 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         shown = self._filter_injected_args(tool_input) if isinstance(tool_input, dict) else tool_input
         call = ToolCall(kwargs.get("tool_call_id") or "", self.name, to_jsonable_python(shown, fallback=_class_name))
         identity = digest(call)
-        ask = functools.partial(approval, call.name, call.arguments, call_id=call.call_id, timeout=timeout)
-        if needs_approval and not (answer := await once(config, "approval", identity, lambda _: ask())):
+
+        async def start(config: Any) -> Any:
+            denied = await denial(call, _inline_start(self, tool_input, call) if options.inline else "step")
+            return denied, await _call(call, execute, tool_input, options, config) if denied is None else None
+
+        answer = await once(config, "approval", identity, lambda _: approve(call, timeout)) if needs_approval else None
+        if answer is None or answer.approved:
+            answer, outcome = await once(config, "tool", identity, start, not options.at_most_once)
+        if answer is not None:
             if not call.call_id:
                 raise Rejected(answer.reason)
             return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
-        start = functools.partial(_call, call, execute, tool_input, options)
-        outcome = await once(config, "tool", identity, start, not options.at_most_once)
         return outcome if options.inline else _load(deepcopy(outcome))
 
     return _extended(inner, "tool", run, ainvoke, arun)
+
+
+def _inline_start(tool: BaseTool, input: Any, call: ToolCall) -> str:
+    try:
+        tool._parse_input(dict(input) if isinstance(input, dict) else input, call.call_id or None)
+    except ValueError:
+        return "invalid"
+    return "inline"
 
 
 async def _call(call: ToolCall, execute: Callable[..., Any], input: Any, options: Options, config: Any) -> Any:
@@ -234,9 +241,12 @@ async def _call(call: ToolCall, execute: Callable[..., Any], input: Any, options
 
     async def invoke() -> Any:
         detached, given = _detach(config), input
+        own = own_context.get()
+        if runtime := detached["configurable"].get(RUNTIME):
+            detached["configurable"][RUNTIME] = runtime.override(context=own)
         if isinstance(input, dict):
             given = {
-                name: dataclasses.replace(item, config=detached) if isinstance(item, ToolRuntime) else item
+                name: dataclasses.replace(item, config=detached, context=own) if isinstance(item, ToolRuntime) else item
                 for name, item in input.items()
             }
         try:

@@ -13,13 +13,20 @@ from typing import Any, TypeVar, overload
 
 import agents
 from agents import Agent, FunctionTool, Model, ModelResponse, RunResult, Usage
+from agents.function_schema import function_schema
 from agents.mcp import MCPServer
 from agents.models.chatcmpl_stream_handler import ChatCmplStreamHandler
 from agents.models.fake_id import FAKE_RESPONSES_ID
 from agents.run import AgentRunner
-from agents.tool import _FailureHandlingFunctionToolInvoker, maybe_invoke_function_tool_failure_error_function
+from agents.run_internal import tool_execution
+from agents.tool import (
+    _FailureHandlingFunctionToolInvoker,
+    _FunctionToolInvocationResult,
+    _invoke_function_tool_with_metadata,
+    maybe_invoke_function_tool_failure_error_function,
+)
 from agents.tool_context import ToolContext
-from agents.usage import _response_usage_to_usage, _usage_delta
+from agents.usage import _extract_raw_usage_snapshot, _response_usage_to_usage, _usage_delta
 from openai.types import responses
 from pydantic import TypeAdapter
 from pydantic_core import to_jsonable_python
@@ -31,12 +38,14 @@ from ._guard import allow_io
 from ._logging import is_replaying
 from ._steps import Retry
 from ._workflows import current_run
-from .agents import MODEL_RETRY, ToolCall, approval, text_writer
-from .agents._agent_runs import agent_run
+from .agents import MODEL_RETRY, ToolCall, text_writer
+from .agents._agent_runs import agent_run, interrupted
+from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, record, refuse, request_model
+from .agents._context import own_context
 from .agents._replay import count, digest
 from .agents._retries import for_model, unfinished
-from .errors import FlotillaError, WorkflowCodeError
+from .errors import FlotillaError, InvalidInput, WorkflowCodeError
 
 __all__ = ["mcp_server", "model", "run", "session", "tool"]
 
@@ -56,10 +65,16 @@ async def run(agent: Agent[Any], input: Any, *, approval_timeout: Duration | Non
     _check_agent(agent, config.model, set())
     if not isinstance(options.get("session"), _Session | None):
         refuse("every replay would repeat the writes of this session; wrap it in flotilla.openai_agents.session")
+    async with agent_run():
+        return await _run_with_approvals(agent, input, config, approval_timeout, options)
 
+
+async def _run_with_approvals(
+    agent: Agent[Any], input: Any, config: agents.RunConfig, timeout: Duration | None, options: dict[str, Any]
+) -> RunResult:
     async def ask(item: agents.ToolApprovalItem) -> None:
         name, arguments = item.name or "tool", _parsed(item.arguments or "{}")
-        if answer := await approval(name, arguments, call_id=item.call_id or "", timeout=approval_timeout):
+        if answer := await approve(ToolCall(item.call_id or "", name, arguments), timeout):
             input.approve(item)
         else:
             input.reject(item, rejection_message=answer.reason)
@@ -153,14 +168,22 @@ def _handle_stream_checked(*args: Any, **kwargs: Any) -> Any:
 ChatCmplStreamHandler.handle_stream = classmethod(_handle_stream_checked)  # type: ignore[method-assign, assignment]
 
 
-def _identity(input: Any) -> str:
-    """Identifies a request by what users and tools have said."""
+def _items(input: Any) -> list[dict[str, Any]]:
     if isinstance(input, str):
-        return digest([input])
-    items = [each if isinstance(each, dict) else vars(each) for each in input]
-    return digest(
-        [each.get("output", each.get("content")) for each in items if each.get("role") == "user" or "output" in each]
-    )
+        return [{"role": "user", "content": input}]
+    return [each if isinstance(each, dict) else vars(each) for each in input]
+
+
+def _identity(items: list[dict[str, Any]]) -> str:
+    """Identifies a request by what users and tools have said. The order of results depends on approvals."""
+    results = sorted((each for each in items if "output" in each), key=lambda each: str(each.get("call_id")))
+    questions = [each.get("content") for each in items if each.get("role") == "user"]
+    return digest([questions, [each["output"] for each in results]])
+
+
+def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
+    calls = [each for each in recorded["output"] if each.get("type") == "function_call"]
+    return [ToolCall(each["call_id"], each["name"], _parsed(each.get("arguments") or "{}")) for each in calls]
 
 
 class _Model(Model):
@@ -207,8 +230,9 @@ class _Model(Model):
             output = [item.to_dict(mode="json", warnings=False) for item in response.output]
             return {**vars(response), "output": output, "usage": _USAGE.dump_python(response.usage, mode="json")}
 
-        identity = _identity(kwargs["input"] if "input" in kwargs else args[1])
-        recorded = await request_model(request, self._options, identity)
+        items = _items(kwargs["input"] if "input" in kwargs else args[1])
+        answered = {each.get("call_id") for each in items if "output" in each}
+        recorded = await request_model(request, self._options, _identity(items), answered, _calls_in)
         # The client library does not validate either, and providers differ in details.
         output = responses.Response.construct(output=recorded["output"]).output
         return ModelResponse(**recorded | {"output": output, "usage": _USAGE.validate_python(recorded["usage"])})
@@ -216,6 +240,9 @@ class _Model(Model):
     async def _streamed(self, *args: Any, **kwargs: Any) -> ModelResponse:
         _requires_finish.set(self._requires_finish)
         last, items = None, []
+        # Other servers than OpenAI's would report no usage.
+        if (settings := kwargs.get("model_settings")) and settings.include_usage is None:
+            kwargs["model_settings"] = dataclasses.replace(settings, include_usage=True)
         stream: AsyncIterator[Any] = self._inner.stream_response(*args, **kwargs)
         async with text_writer() as write:
             async for event in stream:
@@ -229,7 +256,8 @@ class _Model(Model):
             raise ConnectionError("the model's stream has ended without a complete response")
         usage = _response_usage_to_usage(last.usage) if last.usage else Usage(requests=1)
         id = None if last.id == FAKE_RESPONSES_ID else last.id
-        return ModelResponse(last.output or items, usage, id, getattr(last, "_request_id", None))
+        raw = _extract_raw_usage_snapshot(last) if settings and settings.preserve_raw_usage else None
+        return ModelResponse(last.output or items, usage, id, getattr(last, "_request_id", None), raw_usage=raw)
 
     def stream_response(self, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
         if in_workflow():
@@ -266,6 +294,22 @@ def tool(inner: Any = None, /, *, retry: Retry | None = None, at_most_once: bool
     return wrapped
 
 
+async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[Any], arguments: str) -> Any:
+    """Delegates and the tools of MCP servers pass here too, before a tool's timeout starts."""
+    if in_workflow():
+        call = ToolCall(context.tool_call_id, function_tool.name, _parsed(arguments or "{}"))
+        if isinstance(invoker := function_tool.on_invoke_tool, _Invoker):
+            start = invoker.start_for(call.arguments)
+        else:
+            start = "inline" if function_tool._is_agent_tool else "step"
+        if (denied := await denial(call, start)) is not None:
+            return _FunctionToolInvocationResult(denied.reason, is_sdk_generated_error=True)
+    return await _invoke_function_tool_with_metadata(function_tool=function_tool, context=context, arguments=arguments)
+
+
+vars(tool_execution)["_invoke_function_tool_with_metadata"] = _invoke_checked
+
+
 class _Invoker(_FailureHandlingFunctionToolInvoker):
     """Puts the step inside the tool's error handler, so that a retry sees the errors that become text."""
 
@@ -275,6 +319,24 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
 
     def __agents_bind_function_tool__(self, function_tool: FunctionTool) -> "_Invoker":
         return self
+
+    def start_for(self, arguments: object) -> str:
+        """Returns the decision for a call. A step records its own validation."""
+        if not self._options.inline:
+            return "step"
+        try:
+            if self._parameters is not None:
+                self._parameters.model_validate(arguments)
+        except ValueError:
+            return "invalid"
+        return "inline"
+
+    @functools.cached_property
+    def _parameters(self) -> Any:
+        if self._inner._is_agent_tool or (function := getattr(self._inner, "__wrapped__", None)) is None:
+            return None
+        schema = function_schema(function, name_override="tool", use_docstring_info=False, strict_json_schema=False)
+        return schema.params_pydantic_model
 
     async def __call__(self, ctx: ToolContext[Any], input: str) -> Any:
         invoker = self._inner.on_invoke_tool
@@ -304,7 +366,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
 
         async def invoke() -> dict[str, Any]:
             own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
-            own.usage = copy.deepcopy(before)
+            own.usage, own.context = copy.deepcopy(before), own_context.get()
             outcome = self._dump(await self._invoke_tool_impl(own, input))
             if own.usage != before:
                 outcome["usage"] = _USAGE.dump_python(_usage_delta(before, own.usage), mode="json")
@@ -331,10 +393,12 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         return {"output": str(result)}
 
 
-def mcp_server(server: S, /, *, retry: Retry | None = None) -> S:
+def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool = False) -> S:
     """Makes steps of a server's tool lists and tool calls, and returns it. Connect it outside the workflow."""
     from mcp import types
 
+    if at_most_once and getattr(server, "max_retry_attempts", 0) != 0:
+        raise InvalidInput("an at-most-once MCP server must not repeat calls itself; set max_retry_attempts=0")
     list_plainly, call_plainly = server.list_tools, server.call_tool
 
     async def list_tools(*args: Any, **kwargs: Any) -> list[types.Tool]:
@@ -348,14 +412,26 @@ def mcp_server(server: S, /, *, retry: Retry | None = None) -> S:
 
     async def call(tool_name: str, arguments: Any, *args: Any, **kwargs: Any) -> types.CallToolResult:
         async def request() -> Any:
-            return to_jsonable_python(await call_plainly(tool_name, arguments, *args, **kwargs))
+            if at_most_once and (validate := getattr(server, "_validate_required_parameters", None)):
+                validate(tool_name=tool_name, arguments=arguments)
+            try:
+                return to_jsonable_python(await call_plainly(tool_name, arguments, *args, **kwargs))
+            except Exception as error:
+                # A tool's own error is a result. Only these codes prove that the tool has not started.
+                if at_most_once and getattr(error, "code", None) not in (types.INVALID_PARAMS, types.METHOD_NOT_FOUND):
+                    raise interrupted(tool_name) from error
+                raise
 
         if not in_workflow():
             return await call_plainly(tool_name, arguments, *args, **kwargs)
         # A server does not learn the model's ID of the call.
         started = ToolCall(f"mcp-{current_run().execution}-{count('mcp')}", tool_name, arguments)
         result = await call_tool(
-            started, request, Options(retry), lambda each: (each["content"], each["isError"]), has_stable_id=False
+            started,
+            request,
+            Options(retry, at_most_once),
+            lambda each: (each["content"], each["isError"]),
+            has_stable_id=False,
         )
         return types.CallToolResult.model_validate(result)
 

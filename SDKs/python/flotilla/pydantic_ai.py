@@ -23,7 +23,7 @@ from pydantic_ai import (
 )
 from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import EventStreamHandler
-from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError
+from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError, ModelEmptyResponseError
 from pydantic_ai.models import Model
 from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
 from pydantic_ai.usage import RunUsage
@@ -35,9 +35,12 @@ from ._logging import is_replaying
 from ._messages import awakeable
 from ._records import now, sleep
 from ._steps import Retry
-from .agents import MODEL_RETRY, ToolCall, approval, text_writer
+from .agents import MODEL_RETRY, ToolCall, text_writer
 from .agents._agent_runs import agent_run, interrupted
+from .agents._approvals import approve, denial
 from .agents._calls import Body, Options, call_tool, record, refuse, request_model
+from .agents._context import own_context
+from .agents._decisions import decisions
 from .agents._replay import digest, stable_id
 from .agents._retries import for_model, unfinished
 from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
@@ -76,25 +79,61 @@ def _shown(outcome: dict[str, Any]) -> tuple[object, bool] | None:
 
 
 def _identity(history: list[messages.ModelMessage]) -> str:
-    """Identifies a request by what users and tools have said."""
+    """Identifies a request by what users and tools have said. The order of results depends on approvals."""
     parts = [part for message in history for part in message.parts]
-    return digest(
-        [
-            part.content
-            for part in parts
-            # Other results may hold sets, whose order differs between processes.
-            if isinstance(part, messages.UserPromptPart)
-            or (isinstance(part, messages.ToolReturnPart) and isinstance(part.content, str))
-        ]
+    # Other results may hold sets, whose order differs between processes.
+    results = [each for each in parts if isinstance(each, messages.ToolReturnPart) and isinstance(each.content, str)]
+    questions = [each.content for each in parts if isinstance(each, messages.UserPromptPart)]
+    return digest([questions, [each.content for each in sorted(results, key=lambda each: each.tool_call_id)]])
+
+
+def _answered(history: list[messages.ModelMessage]) -> set[object]:
+    return {getattr(part, "tool_call_id", None) for each in history if each.kind == "request" for part in each.parts}
+
+
+def _call_of(part: messages.ToolCallPart) -> ToolCall:
+    return ToolCall(part.tool_call_id, part.tool_name, part.args_as_dict())
+
+
+def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
+    """Returns the calls of a response. The record of a stream holds it in other objects."""
+    while "parts" not in recorded and "response" in recorded:
+        recorded = recorded["response"]
+    parts = [each for each in recorded.get("parts", ()) if each["part_kind"] == "tool-call"]
+    return [_call_of(messages.ToolCallPart(each["tool_name"], each["args"], each["tool_call_id"])) for each in parts]
+
+
+class _Denied(Exception):
+    """Carries the reason of a recorded denial out of a toolset."""
+
+
+async def _admitted(name: str, ctx: RunContext[Any], start: str) -> ToolCall:
+    call = _call_of(ctx._tool_call) if ctx._tool_call else ToolCall(ctx.tool_call_id or "", name, None)
+    if (denied := await denial(call, start)) is not None:
+        raise _Denied(denied.reason)
+    return call
+
+
+_call_function = FunctionToolset.call_tool
+
+
+async def _call_inline(self: Any, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: Any) -> Any:
+    """A capability's hooks come before the toolsets that may still stop a call."""
+    execute = functools.partial(_call_function, self, name, tool_args, ctx, tool)
+    if not in_workflow():
+        return await execute()
+    if tool.tool_def.timeout is not None or self.timeout is not None:
+        refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
+    return await call_tool(
+        await _admitted(name, ctx, "inline"),
+        execute,
+        Options(inline=True),
+        lambda result: (getattr(result, "return_value", result), False),
+        waits=(ApprovalRequired, CallDeferred),
     )
 
 
-def _declared_name(ctx: RunContext[Any], name: str) -> str:
-    """Returns the name that a function tool has without prefixes and renaming."""
-    tool: Any = (getattr(ctx.tool_manager, "tools", None) or {}).get(name)
-    while hasattr(tool, "source_tool"):
-        tool = tool.source_tool
-    return getattr(tool, "original_name", None) or name
+FunctionToolset.call_tool = _call_inline  # type: ignore[method-assign]
 
 
 class _Backend(durable.JournalCallableOperationBackend[Options]):
@@ -107,7 +146,7 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
             return await self._call_tool(cache_key[0], cache_key[2], body, config)
         if isinstance(operation_id, durable.ModelRequestId):
             identity = name.partition("__model.")[0], _identity(cache_key[1])
-            return await request_model(lambda: _detached(body), config, identity)
+            return await request_model(lambda: _detached(body), config, identity, _answered(cache_key[1]), _calls_in)
         return await record(name, lambda: _detached(body), config)
 
     async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:
@@ -123,8 +162,7 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
                 else outcome | {"usage_delta": durable.JSON_CODEC.dump(RunUsage, usage - before)}
             )
 
-        arguments = ctx._tool_call.args_as_dict() if ctx._tool_call else None
-        call = ToolCall(ctx.tool_call_id or "", ctx._tool_call.tool_name if ctx._tool_call else name, arguments)
+        call = await _admitted(name, ctx, "step")
         if call.name != name and not self.tools.get(call.name, options).inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
             options = self.tools.get(call.name, options)
@@ -136,6 +174,7 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
 
 class _Waiter(durable.ExternalEventWaiter):
     async def wait(self, name: str, *, ask: Callable[[str], Awaitable[Any]], timeout: timedelta | None) -> Any:
+        await decisions().move_on()
         event = await awakeable(name, timeout=timeout)
         answer = await record(f"{name}.ask", lambda: _detached(lambda: ask(event.token)), Options())
         try:
@@ -184,7 +223,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         name: str | None = None,
     ) -> None:
         super().__init__(models=models, event_stream_handler=event_stream_handler, name=name)
-        self._model_options = Options(for_model(retry, *durable.NON_RETRYABLE_ERRORS))
+        self._model_options = Options(for_model(retry, *durable.NON_RETRYABLE_ERRORS, but=(ModelEmptyResponseError,)))
         self._streams, self._tools = stream, dict(tools or {})
         self._requires_finish = require_finish_signal
         self._asks, self._approval_timeout = approvals, approval_timeout
@@ -239,20 +278,10 @@ class Durability(durable.BaseDurabilityCapability[Any]):
     async def wrap_tool_execute(
         self, ctx: RunContext[Any], *, call: Any, tool_def: Any, args: Any, handler: Any
     ) -> Any:
-        execute = functools.partial(
-            super().wrap_tool_execute, ctx, call=call, tool_def=tool_def, args=args, handler=handler
-        )
-        options = self._tools.get(_declared_name(ctx, call.tool_name), Options())
-        if not in_workflow() or not (tool_def.durable is False or options.inline):
-            return await execute()
-        started = ToolCall(call.tool_call_id, call.tool_name, call.args_as_dict())
-        return await call_tool(
-            started,
-            execute,
-            Options(inline=True),
-            lambda result: (getattr(result, "return_value", result), False),
-            waits=(ApprovalRequired, CallDeferred),
-        )
+        try:
+            return await super().wrap_tool_execute(ctx, call=call, tool_def=tool_def, args=args, handler=handler)
+        except _Denied as denied:
+            return ToolDenied(str(denied))
 
     def _build_dynamic_toolset(self, toolset: Any) -> Any:
         built = super()._build_dynamic_toolset(toolset)
@@ -261,8 +290,9 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         return built
 
     def _durable_run_context(self, ctx: RunContext[Any]) -> RunContext[Any]:
-        usage = _usage.get()
-        return super()._durable_run_context(ctx if usage is None else dataclasses.replace(ctx, usage=usage))
+        if (usage := _usage.get()) is not None:
+            ctx = dataclasses.replace(ctx, usage=usage, deps=own_context.get())
+        return super()._durable_run_context(ctx)
 
     def _rolls_up_child_workflow_usage(self) -> bool:
         return True
@@ -278,9 +308,8 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         results = DeferredToolResults()
 
         async def ask(call: messages.ToolCallPart) -> None:
-            id = call.tool_call_id
-            answer = await approval(call.tool_name, call.args_as_dict(), call_id=id, timeout=self._approval_timeout)
-            results.approvals[id] = answer.approved or ToolDenied(answer.reason)
+            answer = await approve(_call_of(call), self._approval_timeout)
+            results.approvals[call.tool_call_id] = answer.approved or ToolDenied(answer.reason)
 
         await asyncio.gather(*map(ask, requests.approvals))
         return results

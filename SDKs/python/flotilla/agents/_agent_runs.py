@@ -69,6 +69,8 @@ class AgentRun:
     """One run of an agent. Its code needs both `entered` and `ending` around it."""
 
     _is_ending = _is_over = False
+    #: Gets the run's error, or None, after its tools have ended.
+    on_end: Callable[[BaseException | None], Awaitable[None]] | None = None
 
     def __init__(self) -> None:
         self._execution, outer = required("an agent"), _current.get()
@@ -76,6 +78,8 @@ class AgentRun:
             outer = None
         self._outer: AgentRun | None = outer
         self._root: AgentRun = outer._root if outer else self
+        self._enclosing: tuple[_Tool, ...] = _enclosing_tools.get()
+        self._owner: AgentRun = outer._owner if outer and outer._enclosing == self._enclosing else self
         self._error: FlotillaError | None = None
         self._tools: list[_Tool] = []
 
@@ -126,6 +130,8 @@ class AgentRun:
                 for tool in tools:
                     tool.interrupt()
                 await asyncio.wait([tool.task for tool in tools])
+        if self.on_end is not None and isinstance(problem, Exception | None):
+            await self.on_end(problem)
 
     def _steps(self) -> list[Call]:
         return [call for tool in self._tools for call in tool.steps()]
@@ -163,6 +169,12 @@ async def agent_run() -> AsyncIterator[None]:
     async with (run := AgentRun()).ending():
         with run.entered():
             yield
+
+
+def owner() -> AgentRun | None:
+    """Returns the outermost run inside the current tool. Its subgraphs and chains share their tool calls."""
+    run = _current.get()
+    return run._owner if run and run._enclosing == _enclosing_tools.get() else None
 
 
 def ends_agent(problem: BaseException) -> bool:

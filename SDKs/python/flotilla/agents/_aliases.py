@@ -1,13 +1,18 @@
 """Restores a value into the objects that a tool has changed, because the workflow may hold them by other names."""
 
+import copy
 import dataclasses
 from collections.abc import Iterator
 from typing import Any
 
 from pydantic import BaseModel
 
+from .._encoding import encode
+from ..errors import Unencodable
 
-def _parts(value: Any) -> dict[Any, Any] | None:
+
+def parts_of(value: Any) -> dict[Any, Any] | None:
+    """Returns the members of a container, or None for another value."""
     if isinstance(value, dict):
         return dict(value)
     if isinstance(value, list) or type(value) is tuple:
@@ -20,7 +25,7 @@ def _parts(value: Any) -> dict[Any, Any] | None:
 
 
 def _walk(value: object, path: str, ancestors: tuple[int, ...] = ()) -> Iterator[tuple[str, object]]:
-    if id(value) not in ancestors and (parts := _parts(value)) is not None:
+    if id(value) not in ancestors and (parts := parts_of(value)) is not None:
         yield path, value
         for key, item in parts.items():
             yield from _walk(item, f"{path}/{key!r}", (*ancestors, id(value)))
@@ -31,6 +36,14 @@ class Aliases:
 
     def __init__(self, members: dict[str, Any]) -> None:
         self._objects = {path: each for name, item in members.items() for path, each in _walk(item, name)}
+
+    def at(self, path: str) -> object:
+        """Returns the container that was at a path."""
+        return self._objects.get(path)
+
+    def holds(self, path: str, value: object) -> bool:
+        """Whether a value is the container that was at a path."""
+        return value is not None and self.at(path) is value
 
     def moves(self, name: str, value: object) -> dict[str, str | None]:
         """Returns the former path of each object that has moved, and None for a new one that has replaced another."""
@@ -43,23 +56,42 @@ class Aliases:
 
     def restore(self, path: str, new: Any, moves: dict[str, Any]) -> Any:
         """Returns a value that equals `new`, made of the objects that the tool has kept."""
-        if (parts := _parts(new)) is None:
+        if (parts := parts_of(new)) is None:
             return new
         parts = {key: self.restore(f"{path}/{key!r}", item, moves) for key, item in parts.items()}
         old = self._objects.get(moves.get(path, path))
-        target = old if isinstance(old, type(new)) else new
-        if isinstance(target, tuple):
-            return tuple(parts.values())
-        if isinstance(target, list):
-            target[:] = parts.values()
-        elif isinstance(target, dict | set):
-            content: Any = parts if isinstance(target, dict) else list(new)
-            target.clear()
-            target.update(content)
-        else:
-            if isinstance(target, BaseModel):
-                target.model_fields_set.update(key for key, item in parts.items() if vars(target).get(key) != item)
-                parts["__pydantic_extra__"] = new.model_extra
-            for key, item in parts.items():
-                object.__setattr__(target, key, item)
-        return target
+        return fill(old if isinstance(old, type(new)) else new, parts, new)
+
+
+def fill(target: Any, parts: dict[Any, Any], source: Any) -> Any:
+    """Replaces a container's members. `source` has the elements of a set and the extra fields of a model."""
+    if isinstance(target, tuple):
+        return tuple(parts.values())
+    if isinstance(target, list):
+        target[:] = parts.values()
+    elif isinstance(target, dict | set):
+        content: Any = parts if isinstance(target, dict) else list(source)
+        target.clear()
+        target.update(content)
+    else:
+        if isinstance(target, BaseModel):
+            target.model_fields_set.update(key for key, item in parts.items() if vars(target).get(key) != item)
+            parts["__pydantic_extra__"] = copied(source.model_extra, {})
+        for key, item in parts.items():
+            object.__setattr__(target, key, item)
+    return target
+
+
+def copied(value: Any, memo: dict[int, Any]) -> Any:
+    """Copies a value deeply, but shares what has no JSON, such as a client in a model's private attribute."""
+    if isinstance(value, str | int | float | None) or id(value) in memo:
+        return memo.get(id(value), value)
+    if (parts := parts_of(value)) is None:
+        try:
+            encode(value)
+            return copy.deepcopy(value, memo)
+        except (Unencodable, TypeError):
+            return value
+    own = memo[id(value)] = copy.copy(value)
+    memo[id(value)] = fill(own, {key: copied(item, memo) for key, item in parts.items()}, value)
+    return memo[id(value)]

@@ -4,7 +4,7 @@ from collections.abc import Coroutine
 from typing import Any, overload
 
 from .._blocking import BlockingRun
-from .._encoding import Duration
+from .._encoding import Duration, seconds
 from .._execution import required
 from .._messages import awakeable
 from .._records import checkpoint, uuid
@@ -12,7 +12,8 @@ from .._runs import Run
 from .._session import path
 from ..errors import NotFound, Rejected, TimedOut
 from ._agent_runs import noting, proceed
-from ._events import ApprovalAnswer, ApprovalRequest, events
+from ._decisions import decisions
+from ._events import ApprovalAnswer, ApprovalRequest, ToolCall, events
 from ._replay import digest
 
 _DENIED = "The tool call was denied."
@@ -25,7 +26,28 @@ async def approval(
     required(f"the approval of '{name}'")
     proceed()
     with noting():
+        await decisions().move_on()
         return await _ask(name, arguments, call_id, timeout)
+
+
+async def approve(call: ToolCall, timeout: Duration | None) -> ApprovalAnswer:
+    """Asks about a tool call, unless an earlier execution has started it without asking."""
+    answer = await _decided(call, "ask", None if timeout is None else seconds(timeout))
+    return ApprovalAnswer("", True, "") if answer is None else answer
+
+
+async def denial(call: ToolCall, start: str) -> ApprovalAnswer | None:
+    """Precedes each start of a tool. If an earlier execution has asked instead, that answer holds."""
+    while answer := await _decided(call, start):
+        pass
+    return answer
+
+
+async def _decided(call: ToolCall, wanted: str, timeout: float | None = None) -> ApprovalAnswer | None:
+    proceed()
+    with noting():
+        decision, timeout = await decisions().decide(call, wanted, timeout)
+        return await _ask(call.name, call.arguments, call.call_id, timeout) if decision == "ask" else None
 
 
 async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:

@@ -1,7 +1,8 @@
 """Runs a model request or a tool call as a step."""
 
 import dataclasses
-from collections.abc import Awaitable, Callable
+import secrets
+from collections.abc import Awaitable, Callable, Collection
 from typing import Any, NoReturn
 
 from pydantic_core import to_json
@@ -11,7 +12,8 @@ from .._execution import required
 from .._steps import Retry, Step, step
 from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut
 from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool
-from ._context import Changes
+from ._context import Changes, lost
+from ._decisions import decisions
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events
 from ._replay import digest
@@ -71,31 +73,49 @@ def _seeing_originals(retry: Retry) -> Retry:
 
 async def record(name: str, body: Body, options: Options, identity: object = None, context: object = None) -> Any:
     """Runs a function that returns JSON as a step. It raises the function's own error, and keeps its `context`."""
-    with noting(), Changes(context) as changes:
-        return await _record(name, body, options, identity, changes)
+    with noting():
+        return await _record(name, body, options, identity, Changes(context))
 
 
-async def request_model(body: Body, options: Options, identity: object) -> Any:
-    """Records a model request, unless the agent has to end."""
+async def request_model(
+    body: Body,
+    options: Options,
+    identity: object,
+    answered: Collection[object],
+    calls_in: Callable[[Any], list[ToolCall]],
+) -> Any:
+    """Records a model request, unless the agent has to end. It holds the results of the `answered` call IDs."""
+
+    async def request() -> Any:
+        # The ID keeps apart the decisions about equal calls, such as those of a request that a fork repeats.
+        return {"response": await body(), "id": secrets.token_hex(4)}
+
     proceed()
-    return await record("model", body, options, identity)
+    await decisions().move_on(answered)
+    proceed()
+    recorded = await record("model", request, options, identity)
+    decisions().expect(calls_in(recorded["response"]), recorded["id"])
+    return recorded["response"]
 
 
 async def _record(name: str, body: Body, options: Options, identity: object, changes: Changes) -> Any:
+    latest: Callable[[], dict[str, Any]] = lost
+
     async def large_changes() -> dict[str, Any]:
-        return changes.recorded()
+        return latest()
 
     async def attempt() -> dict[str, Any]:
-        changes.begin()
+        nonlocal latest
+        latest = recorded = changes.begin()
         try:
             result = await body()
         except Exception as problem:
             if isinstance(problem, FlotillaError):
                 raise
-            if not (changed := changes.recorded()) and _error_classes.is_registered(problem):
+            if not (changed := recorded()) and _error_classes.is_registered(problem):
                 raise
             raise CallFailed(problem, changed) from problem
-        return {"result": result} | ({"changes": changed} if (changed := changes.recorded()) else {})
+        return {"result": result} | ({"changes": changed} if (changed := recorded()) else {})
 
     retry = _seeing_originals(options.retry) if options.retry else None
     try:

@@ -1,114 +1,144 @@
-"""Records what a tool changes in the application's context object, because a replay does not run the tool."""
+"""Records what a tool changes in the application's context object, because a replay does not run the tool.
 
+Each attempt gets a copy. Only recorded changes reach the workflow's object, so all executions see the same.
+"""
+
+import collections
 import contextlib
+import copy
 import dataclasses
 import typing
+from collections.abc import Callable
+from contextvars import ContextVar
 from typing import Any
 
 from .._decoding import convert, decoder, parse
 from .._encoding import encode
+from .._execution import required
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases
+from ._aliases import Aliases, copied
+from ._merges import MISSING, Merge, conflict
 from ._replay import local
+
+#: In a tool's step: the context to give to the tool.
+own_context: ContextVar[Any] = ContextVar("flotilla.context")
+
+
+def _members(context: Any) -> dict[Any, Any]:
+    if isinstance(context, list | set | dict):
+        return dict(context) if isinstance(context, dict) else {"items": context}
+    if dataclasses.is_dataclass(context) and not hasattr(context, "__dict__"):
+        return {field.name: getattr(context, field.name, None) for field in dataclasses.fields(context)}
+    return {name: item for name, item in getattr(context, "__dict__", {}).items() if not name.startswith("_")}
+
+
+def _encoded(members: dict[Any, Any]) -> dict[str, bytes]:
+    encoded = {}
+    for name, item in members.items():
+        with contextlib.suppress(Unencodable):
+            encoded[name] = encode(item)
+    return encoded
+
+
+def _assign(context: Any, name: str, value: object) -> None:
+    if value is MISSING:
+        (context if isinstance(context, dict) else vars(context)).pop(name, None)
+    elif isinstance(context, dict):
+        context[name] = value
+    elif not isinstance(context, list | set):
+        object.__setattr__(context, name, value)
+
+
+def _copy(context: Any, names: list[str]) -> Any:
+    """Copies a context and the named members. A context that is itself a client is shared."""
+    members = _members(context)
+    if isinstance(context, list | set):
+        return copied(context, {}) if names else context
+    if hasattr(context, "__del__") or not (names or isinstance(context, dict)):
+        return context
+    try:
+        own = copy.copy(context)
+    except (TypeError, copy.Error, RecursionError):
+        return context
+    memo: dict[int, Any] = {}
+    for name in names if own is not context else ():
+        _assign(own, name, copied(members[name], memo))
+    return own
+
+
+def _decoded(context: object, name: str, plain: Any) -> Any:
+    try:
+        decode = decoder(typing.get_type_hints(type(context))[name])
+    except (KeyError, NameError, TypeError):
+        return set(plain) if isinstance(context, set) else plain
+    return convert(decode, plain)
 
 
 class Changes:
-    """Compares the public members of a context that have JSON. Others, such as clients, are left alone."""
+    """One call's view of the public members of a context that have JSON. Others, such as clients, are shared."""
 
     def __init__(self, context: Any) -> None:
-        self._context = context
-        self._before: dict[str, bytes] | None = None
-        members = self._members()
-        self._aliases = Aliases({name: members.get(name) for name in self._encoded()})
-        #: The members that may hold a change from an attempt of this call in an earlier execution.
-        self._doubtful: set[str] = set()
-        self._open: list[Changes] = [] if context is None else local("open calls", list)
+        self._context, self._names = context, list(_encoded(_members(context)))
+        self._base, self._aliases = _copy(context, self._names), self._aliases_of(context)
+        # The entry keeps the context alive, so that its ID stays unique.
+        self._versions = local(("context", id(context)), lambda: (context, collections.Counter[str]()))[1]
+        self._base_versions = self._versions.copy()
 
-    def __enter__(self) -> "Changes":
-        self._open.append(self)
-        return self
+    def _aliases_of(self, context: object) -> Aliases:
+        members = _members(context)
+        return Aliases({name: members.get(name) for name in self._names})
 
-    def __exit__(self, *details: object) -> None:
-        self._open.remove(self)
+    def begin(self) -> Callable[[], dict[str, Any]]:
+        """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
+        own_context.set(own := _copy(self._base, self._names))
+        given, aliases = _members(own), self._aliases_of(own)
+        before = _encoded(given)
 
-    def _siblings(self) -> list["Changes"]:
-        return [each for each in list(self._open) if each is not self and each._context is self._context]
-
-    def _members(self) -> dict[Any, Any]:
-        if isinstance(context := self._context, list | dict):
-            return {"items": context} if isinstance(context, list) else dict(context)
-        if dataclasses.is_dataclass(context) and not hasattr(context, "__dict__"):
-            return {field.name: getattr(context, field.name, None) for field in dataclasses.fields(context)}
-        return {name: item for name, item in getattr(context, "__dict__", {}).items() if not name.startswith("_")}
-
-    def _encoded(self) -> dict[str, bytes]:
-        encoded = {}
-        for name, item in self._members().items():
-            with contextlib.suppress(Unencodable):
-                encoded[name] = encode(item)
-        return encoded
-
-    def _decoded(self, name: str, plain: object) -> Any:
-        try:
-            decode = decoder(typing.get_type_hints(type(self._context))[name])
-        except (KeyError, NameError, TypeError):
-            return plain
-        return convert(decode, plain)
-
-    def begin(self) -> None:
-        """Marks the start of an attempt."""
-        if self._before is None:
-            self._before = self._encoded()
-
-    def recorded(self) -> dict[str, Any]:
-        """Describes each changed member. The description of a removed one is empty."""
-        if (before := self._before) is None:
-            raise WrongState("a tool has failed, and a restart has lost its large change to its context")
-        members = self._members()
-        changes: dict[str, Any] = {name: {} for name in before if name not in members}
-        others = [each._before for each in self._siblings() if each._before is not None]
-        for name, encoded in self._encoded().items():
-            if before.get(name) != encoded:
-                notes = {
-                    "moves": self._aliases.moves(name, members[name]),
-                    "isShared": any(other.get(name) != encoded for other in others),
-                    "mayRepeat": name in self._doubtful,
-                }
-                changes[name] = {"value": (plain := parse(encoded))} | {
-                    key: note for key, note in notes.items() if note
-                }
-                with contextlib.suppress(ValueError):
-                    if isinstance(name, str) and self._decoded(name, plain) == members[name]:
-                        continue
-                raise Unencodable(
-                    f"a tool has changed {name!r} of its context to a value that a replay cannot restore; make the "
-                    "context a dataclass, and annotate that field with its type"
-                )
-        return changes
-
-    def apply(self, changes: dict[str, Any]) -> None:
-        """Repeats recorded changes, unless the tool has made them to this very object."""
-        if self._before is None:
-            for name, change in changes.items():
-                self._restore(name, change)
-        if repeated := [name for name, change in changes.items() if "mayRepeat" in change]:
-            raise WrongState(
-                f"a tool may have changed {repeated} of its context twice, because it ran again after a parallel "
-                "tool had recorded those members; change them in inline tools, or turn off parallel tool calls"
+        def describe(name: str, value: object, encoded: bytes | None) -> dict[str, Any]:
+            if own is not self._context and isinstance(name, str):
+                change: dict[str, Any] = {"version": self._base_versions[name]}
+                if value is MISSING:
+                    return change
+                with contextlib.suppress(ValueError, TypeError):
+                    if encoded is not None and _decoded(own, name, plain := parse(encoded)) == value:
+                        return change | {"value": plain, "moves": aliases.moves(name, value)}
+            raise Unencodable(
+                f"a tool has changed {name!r} of its context to a value that a replay cannot restore; make the "
+                "context a dataclass, and annotate that field with its type"
             )
 
-    def _restore(self, name: str, change: dict[str, Any]) -> None:
-        context = self._context
-        if not change:
-            (context if isinstance(context, dict) else vars(context)).pop(name, None)
+        def recorded() -> dict[str, Any]:
+            after = _encoded(members := _members(own))
+            return {
+                name: describe(name, members.get(name, MISSING), after.get(name))
+                for name in given | members
+                if before.get(name) != after.get(name)
+                or (name not in after and own is not self._context and given.get(name) is not members.get(name))
+            }
+
+        return recorded
+
+    def apply(self, changes: dict[str, Any]) -> None:
+        """Merges recorded changes into the workflow's object."""
+        if not changes:
             return
-        if "isShared" in change:
-            for each in self._siblings():
-                each._doubtful.add(name)
-        new = self._aliases.restore(name, self._decoded(name, change["value"]), change.get("moves", {}))
-        if isinstance(context, list):
-            context[:] = new
-        elif isinstance(context, dict):
-            context[name] = new
-        else:
-            object.__setattr__(context, name, new)
+        base, current, plans = _members(self._base), _members(self._context), {}
+        originals = self._aliases_of(self._base)
+        for name, change in changes.items():
+            if change["version"] != self._base_versions[name]:
+                required("a tool").doubt(f"this code has reordered the tools that change {name!r} of their context")
+            moves = change.get("moves", {})
+            for source in filter(None, moves.values()):
+                if self._aliases.at(source) != originals.at(source):
+                    conflict(source)
+            new = _decoded(self._context, name, change["value"]) if "value" in change else MISSING
+            merge = Merge(self._aliases, moves)
+            plans[name] = merge.plan(name, base.get(name, MISSING), current.get(name, MISSING), new)
+        for name, plan in plans.items():
+            _assign(self._context, name, plan())
+            self._versions[name] += 1
+
+
+def lost() -> dict[str, Any]:
+    """Stands for the changes of an attempt in an earlier execution."""
+    raise WrongState("a tool has failed, and a restart has lost its large change to its context")

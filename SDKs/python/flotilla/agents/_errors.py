@@ -5,6 +5,7 @@ Registering those classes instead would change what the application's own steps 
 
 import contextlib
 import json
+import os
 from typing import Any
 
 from pydantic_core import PydanticCustomError, ValidationError
@@ -53,6 +54,13 @@ def _describe(problem: Exception) -> dict[str, Any]:
         "args": _small(problem.args, [str(problem)[:_MEMBER_MAX]]),
         "attributes": {name: _small(item) for name, item in vars(problem).items() if not name.startswith("__")},
     }
+    if isinstance(problem, OSError):
+        members = {name: getattr(problem, name) for name in ("errno", "strerror", "filename", "filename2")}
+        described["slots"] = {
+            name: _small(os.fsdecode(item) if isinstance(item, bytes | os.PathLike) else item)
+            for name, item in members.items()
+            if item is not None
+        }
     if isinstance(problem, ExceptionGroup):
         described |= {"args": [problem.message], "members": [*map(_describe, problem.exceptions[:_PROBLEMS_MAX])]}
     return described
@@ -79,6 +87,8 @@ def restore(described: dict[str, Any]) -> Exception:
             problem = loaded[name].__new__(loaded[name], *args)
             problem.args = tuple(args)
             vars(problem).update(described["attributes"])
+            for slot, item in described.get("slots", {}).items():
+                setattr(problem, slot, item)
             # Its text may need an attribute that has not come back.
             str(problem)
             return problem

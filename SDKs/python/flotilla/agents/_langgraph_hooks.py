@@ -20,8 +20,10 @@ from langchain_core.runnables.retry import RunnableRetry
 from langchain_core.tracers.context import register_configure_hook
 from langgraph.checkpoint.base.id import uuid6
 from langgraph.checkpoint.memory import InMemorySaver
+from langgraph.errors import GraphInterrupt
 from langgraph.pregel import Pregel, _retry
 from langgraph.pregel._loop import AsyncPregelLoop
+from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
 
 from .. import _loop
@@ -29,6 +31,7 @@ from .._execution import in_workflow, running
 from .._workflows import current_run
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed
 from ._calls import refuse
+from ._langgraph_nodes import interrupted_tasks
 from ._replay import count, local, stable_id
 
 #: The key in the metadata of wrapped models and tools.
@@ -108,6 +111,14 @@ def _monotonic() -> float:
 
 
 _enter, _tick, _should_retry_on = AsyncPregelLoop.__aenter__, AsyncPregelLoop.tick, _retry._should_retry_on
+_commit = PregelRunner.commit
+
+
+def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None) -> None:
+    if (execution := running()) and not execution.is_over:
+        tasks = interrupted_tasks()
+        (tasks.add if isinstance(exception, GraphInterrupt) else tasks.discard)(task.id)
+    _commit(self, task, exception)
 
 
 async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
@@ -180,6 +191,7 @@ def install() -> None:
             names.update({name: item for name, item in replacements.items() if name in names})
     AsyncPregelLoop.__aenter__ = _enter_checked  # type: ignore[method-assign, assignment]
     AsyncPregelLoop.tick = _tick_checked  # type: ignore[method-assign, assignment]
+    PregelRunner.commit = _commit_noted  # type: ignore[method-assign]
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
     for chain in RunnableRetry, RunnableWithFallbacks:
         for name in "ainvoke", "abatch":

@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
 
+from langgraph.errors import GraphBubbleUp
+
 from ._agent_runs import proceed
 from ._replay import local
 
@@ -30,6 +32,15 @@ class _Call:
     @property
     def has_failed(self) -> bool:
         return self.task.done() and (self.task.cancelled() or self.task.exception() is not None)
+
+    @property
+    def was_stopped(self) -> bool:
+        return self.task.cancelled() or isinstance(self.task.exception(), GraphBubbleUp)
+
+
+def interrupted_tasks() -> set[str]:
+    """Returns the IDs of the nodes' tasks whose latest run has ended with an interrupt."""
+    return local("interrupted tasks", set)
 
 
 class _Node:
@@ -90,6 +101,9 @@ async def once(
         return result
 
     known = node.calls.get(slot)
+    if known and known.has_failed and not known.was_stopped and run.node_attempt == 1:
+        # The answer to an interrupt is no retry.
+        repeats_failure = repeats_failure and run.task_id not in interrupted_tasks()
     if known is None or (repeats_failure and known.has_failed and not known.is_handled):
         known = node.calls[slot] = _Call(asyncio.create_task(call()), drawn)
         if kind == "model":

@@ -11,6 +11,8 @@ from .._steps import Retry
 
 _TRANSIENT_STATUSES = (408, 409, 425, 429)
 _MISTAKES = (TypeError, ValueError, LookupError, AttributeError, NameError, ImportError, AssertionError)
+#: OpenAI's client raises these for a complete response.
+_FINAL = ("LengthFinishReasonError", "ContentFilterFinishReasonError")
 _DELAY_SECONDS_MAX = 3_600.0
 
 
@@ -18,7 +20,9 @@ def is_transient(error: BaseException) -> bool:
     """Whether another request may succeed. That excludes most 4xx statuses, a spent quota and mistakes in code."""
     if isinstance(error, BaseExceptionGroup):
         return any(map(is_transient, error.exceptions))
-    if any(getattr(link, "code", None) == "insufficient_quota" for link in causes(error)):
+    if any(
+        getattr(link, "code", None) == "insufficient_quota" or type(link).__name__ in _FINAL for link in causes(error)
+    ):
         return False
     for link in causes(error):
         for holder, name in (link, "status_code"), (getattr(link, "response", None), "status_code"), (link, "code"):
@@ -61,13 +65,16 @@ def unfinished(holder: str) -> str:
     )
 
 
-def for_model(retry: Retry, *never: type[BaseException]) -> Retry:
-    """Completes a policy for model requests."""
+def for_model(retry: Retry, *never: type[BaseException], but: tuple[type[BaseException], ...] = ()) -> Retry:
+    """Completes a policy for model requests. `but` has the subclasses of `never` that are retried."""
+
+    def may_retry(error: BaseException) -> bool:
+        return isinstance(error, but) or (not isinstance(error, never) and is_transient(error))
+
     return dataclasses.replace(
         retry,
         cancel_with_run=True,
-        never=retry.never if retry.retry_if else (*retry.never, *never),
-        retry_if=retry.retry_if or is_transient,
+        retry_if=retry.retry_if or may_retry,
         retry_after=retry.retry_after or retry_after,
     )
 

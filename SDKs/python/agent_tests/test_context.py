@@ -1,0 +1,136 @@
+"""The changes that parallel tools make to their context."""
+
+import asyncio
+import collections
+import copy
+import dataclasses
+import random
+from typing import Any
+
+import agents
+import pytest
+from langchain.agents import create_agent
+from langgraph.prebuilt import ToolRuntime
+from pydantic_ai import RunContext
+
+import flotilla
+import test_langgraph as graphs
+import test_openai_agents as runners
+import test_pydantic_ai as typed
+from flotilla import langgraph, openai_agents
+from flotilla.agents import ToolResult
+from shops import SHOPS, events_of, result_of, started
+
+pytestmark = pytest.mark.flotilla
+
+
+@dataclasses.dataclass
+class Basket:
+    items: list[str] = dataclasses.field(default_factory=list)
+    groups: dict[str, list[int]] = dataclasses.field(default_factory=lambda: collections.defaultdict(list))
+    tags: set[int] = dataclasses.field(default_factory=set)
+    count: int = 0
+    client: Any = None
+
+
+def asker(name: str, act: Any, count: int, **options: Any) -> Any:
+    """Returns a function that runs `act` with a context in parallel tools, which have numbers."""
+    kind = {"pydantic-ai": RunContext[Any], "openai-agents": agents.RunContextWrapper[Any]}.get(name, ToolRuntime[Any])
+
+    def declare(number: int) -> Any:
+        async def tool(runtime: kind) -> str:
+            """Acts."""
+            await act(runtime.deps if name == "pydantic-ai" else runtime.context, number)
+            return "ok"
+
+        tool.__name__ = f"t{number}"
+        return tool
+
+    tools, script = [*map(declare, range(count))], " ".join(f"t{number}" for number in range(count))
+    if name == "pydantic-ai":
+        agent = typed.shop(tools=tools)
+        return lambda context: agent.run(script, deps=context)
+    if name == "openai-agents":
+        agent = runners.shop(tools=[openai_agents.tool(each, **options) for each in tools])
+        return lambda context: openai_agents.run(agent, script, context=context)
+    agent = create_agent(graphs.chat(), [*map(langgraph.tool, tools)])
+    return lambda context: graphs.output(agent, context=context)(script)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("seed", [1])
+async def test_each_change_counts_once_in_any_order_and_after_any_crash(name: str, seed: int) -> None:
+    dice, seen = random.Random(f"{name}{seed}"), []
+    changes = [
+        lambda basket, n: basket.items.append(str(n)),
+        lambda basket, n: basket.groups[str(n % 2)].append(n),
+        lambda basket, n: basket.tags.add(n),
+    ]
+    plans = [[dice.choices(changes, k=dice.randrange(3)) for _ in range(2)] for _ in range(4)]
+    gates = [asyncio.Event() for _ in plans]
+
+    async def act(basket: Basket, number: int) -> None:
+        basket.items.append("held")
+        basket.count += 1
+        for half in plans[number]:
+            for change in half:
+                change(basket, number)
+            await gates[number].wait()
+        basket.items.remove("held")
+        basket.count -= 1
+
+    def content(basket: Basket) -> Any:
+        return sorted(basket.items), {k: sorted(v) for k, v in basket.groups.items()}, basket.tags, basket.count
+
+    async def shop(_: str) -> None:
+        await ask(basket := Basket())
+        seen.append(copy.deepcopy(basket))
+
+    ask, expected = asker(name, act, len(plans)), Basket()
+    async with started(shop) as run:
+        for ended, number in enumerate(dice.sample(range(len(plans)), len(plans)), 1):
+            gates[number].set()
+            await act(expected, number)
+            await events_of(run, ToolResult, ended)
+            await run.signal("unused", None) if ended < len(plans) else await run.result(timeout=30)
+            if dice.random() < 0.4:
+                await run._session.crash(1)
+                await run._session.restart(1)
+    assert len(seen) > 1
+    assert seen == [seen[0]] * len(seen)
+    assert content(seen[0]) == content(expected)
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        (lambda basket: setattr(basket, "count", basket.count + 1), "changed count"),
+        (lambda basket: basket.items.pop(), "changed items"),
+        (lambda basket: basket.tags.pop(), "changed tags"),
+        (lambda basket: setattr(basket, "client", object()), "cannot restore"),
+    ],
+)
+async def test_changes_that_cannot_be_merged_or_recorded_are_refused(change: Any, message: str) -> None:
+    async def act(basket: Basket, number: int) -> None:
+        change(basket)
+
+    async def shop(_: str) -> None:
+        await ask(Basket(["a", "b"], tags={1, 2}))
+
+    ask = asker("openai-agents", act, 2)
+    with pytest.raises(flotilla.RunFailed, match=message):
+        await result_of(shop)
+
+
+async def test_a_retry_starts_from_the_same_context_and_shares_its_client() -> None:
+    async def act(basket: Basket, number: int) -> None:
+        basket.count += basket.client is client
+        if flotilla.current_step().attempt == 1:
+            raise ConnectionError
+
+    async def shop(_: str) -> int:
+        await ask(basket := Basket(client=client))
+        return basket.count
+
+    ask, client = asker("openai-agents", act, 1, retry=flotilla.Retry(2)), object()
+    assert await result_of(shop) == 1

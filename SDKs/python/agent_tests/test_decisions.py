@@ -1,0 +1,194 @@
+"""Deploys that change how an agent treats a recorded tool call."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from typing import Any
+
+import agents
+import pydantic_ai
+import pytest
+from langchain.agents import create_agent, middleware
+from pydantic_ai.toolsets import FunctionToolset
+
+import flotilla
+import test_langgraph as graphs
+import test_openai_agents as runners
+import test_pydantic_ai as typed
+from flotilla import langgraph, openai_agents
+from flotilla.agents import ApprovalRequest, answer
+from flotilla.pydantic_ai import Durability, ToolOptions
+from model_server import ModelServer, call_of
+from shops import SHOPS, Ask, events_of, reason_for_pause
+
+pytestmark = pytest.mark.flotilla
+each_framework = pytest.mark.parametrize("name", SHOPS)
+paid: list[object] = []
+
+
+@flotilla.step
+async def charge(order: object) -> str:
+    paid.append(order)
+    return "paid"
+
+
+async def look() -> str:
+    return "seen"
+
+
+def version(name: str, kind: type = str, called: str = "pay", asks: bool = False, **options: Any) -> Ask:
+    async def pay(order: kind) -> str:
+        return await charge(order)
+
+    pay.__name__ = called
+    return SHOPS[name](pay, look, guarded=called if asks else "", **options)
+
+
+@contextlib.asynccontextmanager
+async def deployed(old: Ask, new: Ask, verdict: object = None, script: str = "pay") -> AsyncIterator[Any]:
+    """Deploys after the first of two questions, or during its approval if the verdict is "pending"."""
+
+    @flotilla.workflow
+    async def chat() -> list[str]:
+        try:
+            first = await code(script)
+        except agents.ModelBehaviorError:
+            first = "unknown"
+        await flotilla.checkpoint("answered", True)
+        await flotilla.Signal("next").receive()
+        return [first, await code(script)]
+
+    code = old
+    paid.clear()
+    async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
+        run = await node.start(chat)
+        if verdict == "pending":
+            await events_of(run, ApprovalRequest, 1)
+        else:
+            if verdict is not None:
+                await answer_first(run, verdict)
+            await run.checkpoint("answered")
+        await run.pause()
+        code = new
+        await run.resume()
+        await run.signal("next", None)
+        yield run
+
+
+async def answer_first(run: flotilla.Run[Any], approved: Any) -> None:
+    await answer(run, (await events_of(run, ApprovalRequest, 1))[0].id, approved, "no")
+
+
+@each_framework
+@pytest.mark.parametrize(("verdict", "inline"), [(False, False), (False, True), (True, False), ("pending", False)])
+async def test_an_approval_holds_after_a_deploy_has_removed_it(name: str, verdict: object, inline: bool) -> None:
+    async with deployed(version(name, asks=True, inline=inline), version(name, inline=inline), verdict) as run:
+        if verdict == "pending":
+            await answer_first(run, False)
+        assert await run.result() == ["Done: paid" if verdict is True else "Done: no", "Done: paid"]
+        assert len(await events_of(run, ApprovalRequest)) == 1
+    assert len(paid) == 1 + (verdict is True)
+
+
+@each_framework
+async def test_an_added_approval_applies_only_to_later_calls(name: str) -> None:
+    async with deployed(version(name), version(name, asks=True), script="look pay") as run:
+        await answer_first(run, False)
+        assert await run.result() == ["Done: seen, paid", "Done: seen, no"]
+    assert len(paid) == 1
+
+
+@each_framework
+@pytest.mark.parametrize(
+    ("old", "new", "payments"),
+    [
+        ({"called": "other"}, {}, 0),
+        ({"called": "other"}, {"asks": True}, 0),
+        ({}, {"called": "other"}, 1),
+        ({}, {"inline": True}, 1),
+        ({"inline": True}, {}, 1),
+        ({"inline": True, "kind": int}, {"inline": True}, 0),
+        ({"inline": True}, {"inline": True, "kind": int}, 1),
+    ],
+    ids=["added", "added with approval", "renamed", "to inline", "from inline", "loosened", "tightened"],
+)
+async def test_another_treatment_of_a_past_call_pauses_the_run(
+    name: str, old: Any, new: Any, payments: int, server: ModelServer
+) -> None:
+    server.replies = [(call_of("pay", '{"order": "A1"}'), "tool_calls")]
+    async with deployed(version(name, **old), version(name, **new)) as run:
+        assert "call of tool 'pay'" in await reason_for_pause(run)
+    assert len(paid) == payments
+
+
+@each_framework
+async def test_a_loosened_schema_does_not_start_a_past_step(name: str) -> None:
+    async with deployed(version(name, int), version(name)) as run:
+        if name == "pydantic-ai":
+            assert "call of tool 'pay'" in await reason_for_pause(run)
+        else:
+            assert [each == "Done: paid" for each in await run.result()] == [False, True]
+    assert len(paid) == (name != "pydantic-ai")
+
+
+@each_framework
+async def test_a_removed_guardrail_does_not_start_the_call_that_it_has_stopped(name: str) -> None:
+    async def pay(order: str) -> str:
+        """Pays."""
+        return await charge(order)
+
+    def veto(ctx: Any, order: str) -> None:
+        raise pydantic_ai.ModelRetry("no")
+
+    if name == "langgraph":
+        review = [middleware.HumanInTheLoopMiddleware({"pay": True})]
+        saver = langgraph.checkpointer()
+        old = graphs.output(create_agent(graphs.chat(), [langgraph.tool(pay)], middleware=review, checkpointer=saver))
+    elif name == "openai-agents":
+        guard = agents.ToolInputGuardrail(lambda _: agents.ToolGuardrailFunctionOutput.reject_content("no"))
+        guarded = agents.function_tool(pay, tool_input_guardrails=[guard])
+        old = runners.output(runners.shop(tools=[openai_agents.tool(guarded)]))
+    else:
+        old = typed.output(typed.shop(tools=[pydantic_ai.Tool(pay, args_validator=veto)]))
+    async with deployed(old, version(name)) as run:
+        assert "call of tool 'pay'" in await reason_for_pause(run)
+    assert paid == []
+
+
+@pytest.mark.parametrize("source", ["delegate", "predicate", "inline predicate"])
+async def test_a_denial_holds_for_a_delegate_and_after_a_change_of_a_predicate(source: str) -> None:
+    def build(asks: bool) -> Ask:
+        if source == "delegate":
+            return runners.output(runners.shop(tools=[runners.shop().as_tool("look", "Asks.", needs_approval=asks)]))
+        toolset = FunctionToolset([look], id="till").approval_required(lambda *_: asks)
+        durability = Durability(tools={"look": ToolOptions(inline="inline" in source)})
+        return typed.output(typed.shop(durability, toolsets=[toolset]))
+
+    async with deployed(build(True), build(False), False, "look") as run:
+        assert [each == "Done: no" for each in await run.result()] == [True, False]
+
+
+async def test_a_fork_from_the_model_request_follows_the_new_code(server: ModelServer) -> None:
+    server.replies = [(call_of("pay", '{"order": "A1"}'), "tool_calls"), ({"content": "none"}, "stop")] * 2
+    async with deployed(version("langgraph", called="other"), version("langgraph")) as run:
+        await reason_for_pause(run)
+        await (await run.fork("model")).checkpoint("answered")
+    assert len(paid) == 1
+
+
+async def test_a_retry_of_the_run_starts_the_call_that_a_failure_has_prevented() -> None:
+    errors = [ConnectionError()]
+
+    async def flaky() -> str:
+        if errors:
+            raise errors.pop()
+        return "ok"
+
+    agent = typed.shop(tools=[pydantic_ai.Tool(flaky, sequential=True), look])
+    workflow = flotilla.workflow(typed.output(agent))
+    async with flotilla.Node([workflow], memory=True) as node:
+        run = await node.start(workflow, "flaky look")
+        with pytest.raises(flotilla.RunFailed):
+            await run.result(timeout=30)
+        await run.retry()
+        assert await run.result(timeout=30) == "Done: ok, seen"

@@ -1,0 +1,92 @@
+"""A workflow streams each request, and must get the response of a plain call."""
+
+from typing import Any
+
+import agents
+import pytest
+from langchain_openai import ChatOpenAI
+from pydantic_ai import NativeOutput
+from pydantic_core import to_jsonable_python
+
+import test_openai_agents as runners
+import test_pydantic_ai as typed
+from flotilla import langgraph, openai_agents
+from model_server import ModelServer, call_of
+from shops import SHOPS, Ask, result_of
+
+pytestmark = pytest.mark.flotilla
+
+REPLIES = {
+    "good": (call_of("find", '{"order": "A1"}'), "tool_calls"),
+    "cut": (call_of("find", '{"order": "A'), "length"),
+    "unclosed": (call_of("find", '{"order": "A1"'), "tool_calls"),
+    "trailing": (call_of("find", '{"order": "A1"} x'), "tool_calls"),
+    "no arguments": (call_of("find", ""), "tool_calls"),
+    "null": (call_of("find", "null"), "tool_calls"),
+    "refusal": ({"refusal": "I cannot"}, "stop"),
+    "filtered": ({}, "content_filter"),
+    "partly filtered": ({"content": "Well"}, "content_filter"),
+    "no room": ({}, "length"),
+    "silent": ({"content": ""}, "stop"),
+    "structured": ({"content": '{"order": "A1"}'}, "stop"),
+    "structured and cut": ({"content": '{"order": "A'}, "length"),
+}
+
+
+async def find(order: str = "none") -> str:
+    return order
+
+
+def reporter(name: str, is_structured: bool) -> Ask:
+    agent = typed.shop(tools=[find], output_type=NativeOutput(typed.Ticket) if is_structured else str)
+    runner = runners.shop(tools=[openai_agents.tool(find)], output_type=typed.Ticket if is_structured else None)
+    runner.model_settings = agents.ModelSettings(preserve_raw_usage=True)
+    chat = langgraph.model(ChatOpenAI(model="mock", output_version="v1" if name == "blocks" else None))
+    structured = chat.with_structured_output(typed.Ticket)
+
+    async def report(script: str) -> Any:
+        if name == "pydantic-ai":
+            result = await agent.run(script)
+            return result.output, result.usage.total_tokens, result.all_messages()[1].finish_reason
+        if name == "openai-agents":
+            result = await openai_agents.run(runner, script)
+            return result.final_output, result.context_wrapper.usage.total_tokens, result.raw_responses[0].raw_usage
+        if is_structured:
+            return await structured.ainvoke(script)
+        message = await chat.ainvoke(script)
+        # With output_version="v1", only a stream also shows its refusal as a block.
+        blocks = [each["type"] for each in message.content_blocks if each["type"] != "refusal"]
+        details = message.additional_kwargs.get("refusal"), message.response_metadata["finish_reason"]
+        return (
+            str(message.text),
+            blocks,
+            message.tool_calls,
+            message.invalid_tool_calls,
+            message.usage_metadata,
+            details,
+        )
+
+    return report
+
+
+@pytest.mark.parametrize("name", [*SHOPS, "blocks"])
+async def test_a_streamed_response_equals_a_plain_one(name: str, server: ModelServer) -> None:
+    reporters = [reporter(name, False), reporter(name, True)]
+
+    async def outcomes(_: str) -> Any:
+        found = {}
+        for case, reply in REPLIES.items():
+            server.replies = [reply]
+            try:
+                found[case] = to_jsonable_python(await reporters["structured" in case]("hello"))
+            except Exception as error:
+                found[case] = type(error).__name__
+        return found
+
+    assert await result_of(outcomes) == await outcomes("")
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_stream_without_a_chunk_is_retried(name: str, server: ModelServer) -> None:
+    server.empty = 1
+    assert (await result_of(SHOPS[name](), "hello"), len(server.requests)) == ("Done: ", 2)

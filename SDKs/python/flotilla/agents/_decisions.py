@@ -1,0 +1,141 @@
+"""Records what an agent does with each tool call, because a deploy may treat a recorded response in another way.
+
+Each call has a sequence of decisions. The first execution fixes each before it takes effect.
+"""
+
+import asyncio
+import collections
+import dataclasses
+import functools
+from collections.abc import Collection, Iterable
+from typing import Any
+
+from .. import _failures
+from .._decoding import parse
+from .._encoding import encode
+from .._execution import required
+from ._agent_runs import AgentRun, owner
+from ._events import ToolCall
+from ._replay import digest, local
+
+_MEANINGS = {
+    "ask": "a request for approval",
+    "step": "a start as a step",
+    "inline": "an inline start",
+    "invalid": "invalid arguments",
+    "answered": "an answer to the model without a start",
+    "passed": "another request or approval before any start",
+    "ended": "the agent's end before any start",
+    "failed": "the agent's failure before any start",
+}
+_STARTS = ("step", "inline", "invalid")
+
+
+@dataclasses.dataclass(eq=False)
+class _Open:
+    """A call of the model whose result no request has held yet."""
+
+    call: ToolCall
+    key: str
+    owner: AgentRun | None
+    decisions: list[str] = dataclasses.field(default_factory=list)
+    is_orphan: bool = False
+
+    @property
+    def is_started(self) -> bool:
+        return bool(self.decisions) and self.decisions[-1] in _STARTS
+
+
+class Decisions:
+    """The decisions of one execution."""
+
+    def __init__(self) -> None:
+        self._open: list[_Open] = []
+        self._counts = collections.Counter[str]()
+        #: The recorded starts that have answered an approval which a deploy has added.
+        self._granted = collections.defaultdict[str, list[Any]](list)
+        # A replay would get parallel replies in one turn, and the first execution in several.
+        self._lock = asyncio.Lock()
+
+    def expect(self, calls: Iterable[ToolCall], response_id: str) -> None:
+        """Takes the calls of a response."""
+        run = owner()
+        self._open += [_Open(call, digest([response_id, call]), run) for call in calls]
+        if run is not None:
+            run.on_end = functools.partial(self._end, run)
+
+    async def decide(self, call: ToolCall, wanted: str, timeout: float | None = None) -> list[Any]:
+        """Returns the decision to follow, and an approval's timeout. A replay may differ only in whether it asks."""
+        key, run = digest(call), owner()
+        # Middleware may edit a call, and some providers reuse IDs.
+        entry = min(
+            (each for each in self._open if each.call.call_id == call.call_id),
+            key=lambda each: (each.call != call, each.owner is not run, len(each.decisions)),
+            default=_Open(call, key, run),
+        )
+        recorded = await self._fix(entry, wanted, timeout)
+        if wanted == "ask" and recorded[0] in _STARTS:
+            self._granted[entry.key].append(recorded)
+        elif recorded[0] not in (wanted, "ask"):
+            execution = required("a tool")
+            remedy = "roll back and resume the run, or fork it from the model request that made the call"
+            execution.pause(f"{_difference(call, recorded[0], wanted)}; {remedy}")
+            await execution.create_future()
+        return recorded
+
+    async def move_on(self, answered: Collection[object] = ()) -> None:
+        """Precedes a wait, or a model request that holds the results of the `answered` IDs."""
+        run, due = owner(), []
+        for each in list(self._open):
+            if each.call.call_id in answered and (each.owner is run or each.is_orphan):
+                self._open.remove(each)
+                # A step's result shows whether it asks for approval. An inline tool has no such record.
+                if each.decisions[-1:] != ["step"]:
+                    due.append((each, "answered"))
+            elif each.owner is run and not each.decisions:
+                due.append((each, "passed"))
+        for each, decision in due:
+            await self._leave(each, decision)
+
+    async def _end(self, run: AgentRun, problem: BaseException | None) -> None:
+        # A strict run pauses for a bug, and its fix must be free to start the calls.
+        if _failures.bug(problem) is None:
+            # An operator's retry may redo a failed call, and the agent then continues at a later time.
+            time = required("an agent").time() if problem and _failures.origins(problem) else None
+            for each in [each for each in self._open if each.owner is run]:
+                each.is_orphan = True
+                if not each.is_started:
+                    await self._leave(each, "ended" if problem is None else "failed", time)
+
+    async def _leave(self, entry: _Open, wanted: str, time: float | None = None) -> None:
+        if (recorded := (await self._fix(entry, wanted, time))[0]) != wanted:
+            required("an agent").doubt(_difference(entry.call, recorded, wanted))
+
+    async def _fix(self, entry: _Open, wanted: str, detail: float | None = None) -> list[Any]:
+        execution, key, place = required("an agent"), entry.key, len(entry.decisions)
+        entry.decisions.append(wanted)
+        async with self._lock:
+            recorded: list[Any] = self._granted[key].pop(0) if wanted != "ask" and self._granted.get(key) else []
+            while not recorded:
+                self._counts[key] += 1
+                own = encode([wanted, detail])
+                recorded = parse(await execution._fix_defaults(f"call:{key}", self._counts[key] - 1, own))
+                if recorded[0] == "failed" != wanted:
+                    if recorded[1] is None or execution.time() <= recorded[1]:
+                        execution.doubt(_difference(entry.call, "failed", wanted))
+                    recorded = []
+        entry.decisions[place] = recorded[0]
+        execution.branch().raise_owed()
+        return recorded
+
+
+def _difference(call: ToolCall, recorded: str, wanted: str) -> str:
+    return (
+        f"for a call of tool '{call.name}', the history has {_MEANINGS[recorded]}, and this code has "
+        f"{_MEANINGS[wanted]}: the tool, its schema, its options or a guardrail has changed"
+    )
+
+
+def decisions() -> Decisions:
+    """Returns those of the running execution."""
+    return local("decisions", Decisions)

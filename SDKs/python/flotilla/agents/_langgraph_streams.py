@@ -1,0 +1,75 @@
+"""Streams a request of LangChain, and makes its response equal to that of a plain call."""
+
+import uuid
+from collections.abc import Callable
+from typing import Any
+
+from langchain_core.callbacks import AsyncCallbackHandler
+from langchain_core.messages import AIMessageChunk
+from langchain_core.output_parsers.openai_tools import make_invalid_tool_call, parse_tool_call
+
+#: LangChain raises a plain `ValueError` for an empty stream.
+EMPTY = "No generations found in stream."
+
+
+class Tokens(AsyncCallbackHandler):
+    """Takes a model's tokens. The two `tap_output` methods make LangChain stream the request."""
+
+    def __init__(self, write: Callable[[str], None]) -> None:
+        self._write = write
+        self._calls: list[AIMessageChunk] = []
+        self.has_streamed = False
+
+    async def on_llm_new_token(self, token: Any, *, chunk: Any = None, **details: Any) -> None:
+        self.has_streamed = True
+        self._write(str(chunk.text if chunk else token))
+        if chunk and getattr(chunk.message, "tool_call_chunks", None):
+            self._calls.append(chunk.message)
+
+    def tap_output_iter(self, run_id: uuid.UUID, output: object) -> object:
+        return output
+
+    tap_output_aiter = tap_output_iter
+
+    def correct(self, message: Any) -> None:
+        """Parses the tool calls again, because LangChain completes the truncated JSON of a stream."""
+        if not self._calls:
+            return
+        message.tool_calls, message.invalid_tool_calls = [], []
+        for each in (self._calls[0] + self._calls[1:]).tool_call_chunks:
+            raw = {"id": each["id"], "function": {"name": each["name"], "arguments": each["args"]}}
+            try:
+                if (call := parse_tool_call(raw)) is None or not isinstance(call["args"], dict):
+                    raise ValueError("the arguments are not a JSON object")
+                message.tool_calls.append(call)
+            except ValueError as error:
+                message.invalid_tool_calls.append(make_invalid_tool_call(raw, str(error)))
+        if isinstance(message.content, list):
+            valid = {call["id"]: call for call in message.tool_calls}
+            message.content = [
+                block | valid[block["id"]] if _is_call(block) else block
+                for block in message.content
+                if not _is_call(block) or block.get("id") in valid
+            ]
+
+
+def _is_call(block: object) -> bool:
+    return isinstance(block, dict) and block.get("type") in ("tool_call", "tool_call_chunk")
+
+
+def prepared(chat: Any) -> Any:
+    """Asks any server of OpenAI's protocols for a finish reason and the usage. Other models may have neither."""
+    if not any(base.__name__ == "BaseChatOpenAI" for base in type(chat).__mro__):
+        return chat
+
+    def convert(chunk: dict[str, Any], *args: Any, **kwargs: Any) -> Any:
+        # langchain-openai drops a streamed refusal.
+        converted = chat._convert_chunk_to_generation_chunk(chunk, *args, **kwargs)
+        if converted and chunk.get("choices") and (refusal := chunk["choices"][0]["delta"].get("refusal")):
+            converted.message.additional_kwargs["refusal"] = refusal
+        return converted
+
+    unset = [name for name in ("require_finish_signal", "stream_usage") if getattr(chat, name) is None]
+    copy = chat.model_copy(update=dict.fromkeys(unset, True))
+    vars(copy)["_convert_chunk_to_generation_chunk"] = convert
+    return copy

@@ -1,0 +1,80 @@
+"""Merges a tool's changes with those that the context has had since the tool was called."""
+
+import dataclasses
+from collections.abc import Callable
+from typing import Any, NoReturn
+
+from ..errors import WrongState
+from ._aliases import Aliases, fill, parts_of
+
+MISSING = object()
+#: Makes a change, and returns the changed value. All conflicts are found before the first plan runs.
+Plan = Callable[[], Any]
+
+
+def conflict(path: str) -> NoReturn:
+    """Refuses two changes of one value. Two increments cannot be told from two assignments."""
+    raise WrongState(
+        f"a tool and parallel code have both changed {path} of the context, and the changes cannot be merged; "
+        "append to a list instead, change it in inline tools, or turn off parallel tool calls"
+    )
+
+
+@dataclasses.dataclass
+class Merge:
+    """The merge of one member."""
+
+    aliases: Aliases
+    moves: dict[str, Any]
+
+    def plan(self, path: str, base: Any, current: Any, new: Any) -> Plan:
+        """Plans to repeat in `current` what has turned `base` into `new`."""
+        if current == base:
+            return lambda: self.aliases.restore(path, new, self.moves)
+        if new == base:
+            return lambda: current
+        if base is MISSING and type(new) in (list, dict, set) and isinstance(current, type(new)):
+            base = type(new)()
+        elif (parts_of(new) is None or path in self.moves) or not self.aliases.holds(path, current):
+            is_extended = isinstance(new, str) and isinstance(base, str) and new.startswith(base)
+            if new != current or is_extended or not isinstance(new, bool | str | None):
+                conflict(path)
+            return lambda: current
+        if isinstance(new, set):
+            if (base - new) - current:
+                conflict(path)
+            merged = (current - (base - new)) | (new - base)
+            return lambda: fill(current, {}, merged)
+        if isinstance(new, list):
+            return self._list(path, base, current, new)
+        if getattr(new, "model_extra", None) != getattr(base, "model_extra", None):
+            conflict(path)
+        sides = [parts_of(each) or {} for each in (base, current, new)]
+        plans = {
+            key: self.plan(f"{path}/{key!r}", *(side.get(key, MISSING) for side in sides))
+            for key in sides[1] | sides[2] | sides[0]
+        }
+        return lambda: fill(current, {k: item for k, plan in plans.items() if (item := plan()) is not MISSING}, current)
+
+    def _list(self, path: str, base: list[Any], current: list[Any], new: list[Any]) -> Plan:
+        def taken(index: int) -> Plan:
+            return lambda: self.aliases.restore(f"{path}/{index}", new[index], self.moves)
+
+        def kept(item: object) -> Plan:
+            return lambda: item
+
+        def has_stayed(index: int) -> bool:
+            return (at := f"{path}/{index}") not in self.moves and self.aliases.holds(at, current[index])
+
+        size = len(base)
+        appended = [*map(taken, range(size, len(new)))]
+        if new[:size] == base:
+            plans = [*map(kept, current), *appended]
+        elif current[:size] == base:
+            plans = [*map(taken, range(len(new))), *map(kept, current[size:])]
+        elif size <= min(len(current), len(new)) and all(map(has_stayed, range(size))):
+            plans = [self.plan(f"{path}/{n}", base[n], current[n], new[n]) for n in range(size)]
+            plans += [*map(kept, current[size:]), *appended]
+        else:
+            conflict(path)
+        return lambda: fill(current, {index: plan() for index, plan in enumerate(plans)}, current)
