@@ -208,7 +208,11 @@ extension ProgramExecution {
         switch program.kind {
         case .child:
             let input = (program.number % 400 + 1) * (program.number % 7 == 0 ? -1 : 1)
-            return try await context.runChild(ProgramNames.child(Payload.self), name: program.name, input: input).text
+            let child = ProgramNames.child(Payload.self)
+            if input.isMultiple(of: 2) {
+                return try await context.runChild(child, name: program.name, input: input).text
+            }
+            return try await context.child(child, name: program.name, input: input).result().text
         case .signal:
             try await context.signal(context.workflowID, WorkflowSignal(ProgramNames.signal), Payload(program.name))
             return "sent"
