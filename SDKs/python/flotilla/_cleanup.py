@@ -1,5 +1,6 @@
 """Recognizes cleanup code by its bytecode: `finally` blocks, handlers that raise again and `__aexit__` methods."""
 
+import asyncio
 import dis
 import functools
 import itertools
@@ -8,6 +9,7 @@ import types
 
 from . import _failures
 from ._loop import Branch, WorkflowLoop
+from .errors import RunCancelled
 
 _TESTS = ("CHECK_EXC_MATCH", "CHECK_EG_MATCH")
 
@@ -25,6 +27,41 @@ def depth() -> int:
         count += _is_cleanup(frame)
         frame = frame.f_back
     return count
+
+
+def handles_cancellation() -> bool:
+    """Whether the current task is in the handler of a cancellation, or in another handler inside that."""
+    errors: list[BaseException] = []
+    link = sys.exception()
+    while link is not None and not any(link is each for each in errors):
+        if isinstance(link, asyncio.CancelledError | RunCancelled):
+            # An error that has left the handler has the cancellation as its context too.
+            return not errors or _open_handlers() > 1
+        errors.append(link)
+        link = link.__context__
+    return False
+
+
+def _open_handlers() -> int:
+    """Returns how many exceptions the current task is handling."""
+    frame: types.FrameType | None = sys._getframe(1)
+    count = 0
+    while frame is not None and frame.f_code is not WorkflowLoop.drain.__code__:
+        bytecode, offset = dis.Bytecode(frame.f_code), frame.f_lasti
+        handlers = _handlers(bytecode)
+        starts = {each.offset for each in bytecode if each.opname == "PUSH_EXC_INFO"}
+        seconds = {handlers.get(start) for start in starts}
+        while offset in handlers:
+            count += offset not in starts and handlers[offset] in seconds
+            offset = handlers.pop(offset)
+        frame = frame.f_back
+    return count
+
+
+def _handlers(bytecode: dis.Bytecode) -> dict[int, int]:
+    """Returns the offset that an exception jumps to, for each offset that has one."""
+    entries = vars(bytecode)["exception_entries"]
+    return {offset: entry.target for entry in entries for offset in range(entry.start, entry.end)}
 
 
 def is_waiting(task: Branch | None) -> bool:
@@ -79,11 +116,7 @@ def _cleanup_lines(code: types.CodeType) -> dict[int | None, str]:
     """
     bytecode = dis.Bytecode(code)
     instructions = list(bytecode)
-    handlers = {
-        offset: entry.target
-        for entry in vars(bytecode)["exception_entries"]
-        for offset in range(entry.start, entry.end)
-    }
+    handlers = _handlers(bytecode)
     # The code of a handler is covered by a second one, which restores the previous exception.
     testing = {handlers.get(each.offset) for each in instructions if each.opname in _TESTS}
     blocks = {

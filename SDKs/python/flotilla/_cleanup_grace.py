@@ -208,7 +208,9 @@ def can_wait(callback: object, task: Branch) -> bool:
     """Whether the running task sets a timeout of asyncio or anyio, and does so outside cleanup."""
     if getattr(callback, "__qualname__", "") not in ("Timeout._on_timeout", "_release_waiter", "CancelScope._timeout"):
         return False
-    return not (task.has_heard or task.cleans_for or task.scope.is_shielded() or _cleanup.is_running())
+    if task.has_heard or task.cleans_for or task.scope.is_shielded():
+        return False
+    return not (_cleanup.is_running() or _cleanup.handles_cancellation())
 
 
 def _coroutines(task: Branch) -> Iterable["types.CoroutineType[Any, Any, Any]"]:

@@ -463,6 +463,9 @@ class Execution(WorkflowLoop):
         warn(f"in workflow {self.info.workflow}, {change}")
         self.pause_if_strict(change)
 
+    def handles_cancellation(self) -> bool:
+        return _cleanup.handles_cancellation()
+
     def is_in_cleanup(self) -> bool:
         return _cleanup.is_running()
 

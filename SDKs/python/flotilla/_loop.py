@@ -486,9 +486,13 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         """Whether the running task is in cleanup code."""
         return False
 
+    def handles_cancellation(self) -> bool:
+        """Whether the running task is in the handler of a cancellation."""
+        return False
+
     def owe_if_cleaned(self, branch: Branch) -> bool:
         """Makes the cancellation of the running, spared task owed. Returns false if the task is still in cleanup."""
-        if isinstance(sys.exception(), asyncio.CancelledError | RunCancelled) or self.is_in_cleanup():
+        if self.handles_cancellation() or self.is_in_cleanup():
             return False
         if branch.cleans_for is not None and self.waits_in_cleanup(branch.cleans_for):
             return False

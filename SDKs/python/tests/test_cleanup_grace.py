@@ -202,6 +202,32 @@ async def test_a_spared_task_may_run_a_step_only_while_it_handles_its_cancellati
         assert await outcome(run) == ["released", "stopped", "completed"]
 
 
+async def test_the_handler_of_a_cancellation_may_set_a_timeout_and_catch_it(simulate) -> None:
+    async def background() -> None:
+        try:
+            await asyncio.sleep(999)
+        except asyncio.CancelledError:
+            try:
+                async with asyncio.timeout(10):
+                    await go.receive()
+            except TimeoutError:
+                await note("forced")
+            await note("released")
+        await note("too late")
+
+    @flotilla.workflow
+    async def leaves() -> None:
+        task = asyncio.create_task(background())
+        await asyncio.sleep(1)
+        task.cancel()
+        await asyncio.sleep(1)
+
+    async with simulate([leaves], nodes=1) as sim:
+        run = await sim.start(leaves)
+        await sim.advance(30)
+        assert await outcome(run) == ["forced", "released", "completed"]
+
+
 async def test_a_task_that_has_survived_a_cancellation_is_not_spared(simulate) -> None:
     async def supervise() -> None:
         with contextlib.suppress(asyncio.CancelledError):
