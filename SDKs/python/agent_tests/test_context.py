@@ -108,6 +108,9 @@ async def test_each_change_counts_once_in_any_order_and_after_any_crash(name: st
         (lambda basket: basket.items.pop(), "changed items"),
         (lambda basket: basket.tags.pop(), "changed tags"),
         (lambda basket: setattr(basket, "client", object()), "cannot restore"),
+        (lambda basket: setattr(basket, "_seen", 1), "cannot restore"),
+        (lambda basket: setattr(basket, "client", True), "changed client"),
+        (lambda basket: setattr(basket, "cache", [1]), "changed cache"),
     ],
 )
 async def test_changes_that_cannot_be_merged_or_recorded_are_refused(change: Any, message: str) -> None:
@@ -134,3 +137,70 @@ async def test_a_retry_starts_from_the_same_context_and_shares_its_client() -> N
 
     ask, client = asker("openai-agents", act, 1, retry=flotilla.Retry(2)), object()
     assert await result_of(shop) == 1
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_the_tools_of_a_context_with_a_lock_see_each_others_changes(name: str) -> None:
+    async def act(basket: Basket, number: int) -> None:
+        async with basket.client:
+            basket.count += 1
+
+    async def shop(_: str) -> int:
+        await ask(basket := Basket(client=asyncio.Lock()))
+        return basket.count
+
+    ask = asker(name, act, 3)
+    assert await result_of(shop) == 3
+
+
+async def test_a_change_through_a_bound_method_or_a_private_alias_is_recorded() -> None:
+    async def act(basket: Basket, number: int) -> None:
+        basket.client("a")
+        basket._alias.append("b")
+
+    async def shop(_: str) -> list[str]:
+        basket = Basket()
+        basket.client, basket._alias = basket.items.append, basket.items
+        await ask(basket)
+        return basket.items
+
+    ask = asker("openai-agents", act, 1)
+    assert await result_of(shop) == ["a", "b"]
+
+
+async def test_a_retry_that_reorders_changes_does_not_double_them() -> None:
+    async def fail_once(basket: Basket, number: int) -> None:
+        basket.items.append("first")
+        if outage:
+            raise outage.pop()
+
+    async def add(basket: Basket, number: int) -> None:
+        basket.items.append("second")
+
+    async def later(basket: Basket) -> None:
+        await go.receive()
+        await second(basket)
+
+    async def shop(_: str) -> list[str]:
+        basket = Basket()
+        for each in await asyncio.gather(first(basket), later(basket), return_exceptions=True):
+            if isinstance(each, Exception):
+                raise each
+        return basket.items
+
+    outage, go = [ConnectionError()], flotilla.Signal("go", None)
+    first, second = asker("pydantic-ai", fail_once, 1), asker("pydantic-ai", add, 2)
+    async with flotilla.Node([workflow := flotilla.workflow(shop)], memory=True) as node:
+        run = await node.start(workflow, "")
+        async with asyncio.timeout(30):
+            while not (await run.describe())["failedSteps"]:
+                await asyncio.sleep(0.01)
+        await run.signal(go)
+        with pytest.raises(flotilla.RunFailed, match="ConnectionError"):
+            await run.result(timeout=30)
+        await run.retry()
+        async with asyncio.timeout(30):
+            while (state := await run.describe())["status"] == "running":
+                await asyncio.sleep(0.01)
+        assert state["status"] == "paused"
+        assert "another order" in state["reason"]

@@ -1,5 +1,6 @@
 """Runs a model request or a tool call as a step."""
 
+import contextlib
 import dataclasses
 import secrets
 from collections.abc import Awaitable, Callable, Collection
@@ -12,7 +13,7 @@ from .._execution import required
 from .._steps import Retry, Step, step
 from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut
 from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool
-from ._context import Changes, lost
+from ._context import Changes, lock_of, lost
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events
@@ -74,7 +75,10 @@ def _seeing_originals(retry: Retry) -> Retry:
 async def record(name: str, body: Body, options: Options, identity: object = None, context: object = None) -> Any:
     """Runs a function that returns JSON as a step. It raises the function's own error, and keeps its `context`."""
     with noting():
-        return await _record(name, body, options, identity, Changes(context))
+        async with (lock := lock_of(context)) or contextlib.nullcontext():
+            if lock:
+                proceed()
+            return await _record(name, body, options, identity, Changes(context))
 
 
 async def request_model(

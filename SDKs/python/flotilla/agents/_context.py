@@ -3,10 +3,13 @@
 Each attempt gets a copy. Only recorded changes reach the workflow's object, so all executions see the same.
 """
 
+import asyncio
 import collections
 import contextlib
 import copy
 import dataclasses
+import inspect
+import threading
 import typing
 from collections.abc import Callable
 from contextvars import ContextVar
@@ -22,6 +25,7 @@ from ._replay import local
 
 #: In a tool's step: the context to give to the tool.
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
+_LOCKS = (asyncio.Lock, type(threading.Lock()), type(threading.RLock()))
 
 
 def _members(context: Any) -> dict[Any, Any]:
@@ -30,6 +34,18 @@ def _members(context: Any) -> dict[Any, Any]:
     if dataclasses.is_dataclass(context) and not hasattr(context, "__dict__"):
         return {field.name: getattr(context, field.name, None) for field in dataclasses.fields(context)}
     return {name: item for name, item in getattr(context, "__dict__", {}).items() if not name.startswith("_")}
+
+
+def _attributes(context: Any) -> dict[Any, Any]:
+    """Returns the private members too."""
+    return _members(context) | dict(getattr(context, "__dict__", {}))
+
+
+def lock_of(context: Any) -> asyncio.Lock | None:
+    """Returns a lock for whole calls if the context has one. Its own cannot guard the members of a copy."""
+    if not any(isinstance(each, _LOCKS) for each in _attributes(context).values()):
+        return None
+    return local(("context lock", id(context)), lambda: (context, asyncio.Lock()))[1]
 
 
 def _encoded(members: dict[Any, Any]) -> dict[str, bytes]:
@@ -60,9 +76,17 @@ def _copy(context: Any, names: list[str]) -> Any:
         own = copy.copy(context)
     except (TypeError, copy.Error, RecursionError):
         return context
-    memo: dict[int, Any] = {}
-    for name in names if own is not context else ():
+    if own is context:
+        return context
+    memo: dict[int, Any] = {id(context): own}
+    for name in names:
         _assign(own, name, copied(members[name], memo))
+    # An alias or a bound method would change the original.
+    for name, item in _attributes(context).items():
+        if id(item) in memo:
+            _assign(own, name, memo[id(item)])
+        elif inspect.isroutine(item) and id(owner := getattr(item, "__self__", None)) in memo:
+            _assign(own, name, getattr(memo[id(owner)], item.__name__, item))
     return own
 
 
@@ -92,7 +116,7 @@ class Changes:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         own_context.set(own := _copy(self._base, self._names))
         given, aliases = _members(own), self._aliases_of(own)
-        before = _encoded(given)
+        before, attributes = _encoded(given), _attributes(own)
 
         def describe(name: str, value: object, encoded: bytes | None) -> dict[str, Any]:
             if own is not self._context and isinstance(name, str):
@@ -109,6 +133,10 @@ class Changes:
 
         def recorded() -> dict[str, Any]:
             after = _encoded(members := _members(own))
+            private = _attributes(own).items() if own is not self._context else ()
+            # A client that is created on first use has no JSON, and may be dropped.
+            for name in _encoded({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
+                raise Unencodable(f"a tool has set {name!r} of its context; a replay cannot restore a private member")
             return {
                 name: describe(name, members.get(name, MISSING), after.get(name))
                 for name in given | members
@@ -126,7 +154,10 @@ class Changes:
         originals = self._aliases_of(self._base)
         for name, change in changes.items():
             if change["version"] != self._base_versions[name]:
-                required("a tool").doubt(f"this code has reordered the tools that change {name!r} of their context")
+                # A record holds the whole value, so a merge with another base would repeat or drop changes.
+                problem = f"the tools that change {name!r} of their context were recorded in another order"
+                required("a tool").doubt(problem)
+                raise WrongState(f"{problem}; fork the run from the first of them")
             moves = change.get("moves", {})
             for source in filter(None, moves.values()):
                 if self._aliases.at(source) != originals.at(source):

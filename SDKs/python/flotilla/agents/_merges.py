@@ -1,5 +1,6 @@
 """Merges a tool's changes with those that the context has had since the tool was called."""
 
+import collections
 import dataclasses
 from collections.abc import Callable
 from typing import Any, NoReturn
@@ -16,7 +17,7 @@ def conflict(path: str) -> NoReturn:
     """Refuses two changes of one value. Two increments cannot be told from two assignments."""
     raise WrongState(
         f"a tool and parallel code have both changed {path} of the context, and the changes cannot be merged; "
-        "append to a list instead, change it in inline tools, or turn off parallel tool calls"
+        "give the context an asyncio.Lock, so that its tools run one at a time, and fork the run from the later tool"
     )
 
 
@@ -27,19 +28,17 @@ class Merge:
     aliases: Aliases
     moves: dict[str, Any]
 
-    def plan(self, path: str, base: Any, current: Any, new: Any) -> Plan:
-        """Plans to repeat in `current` what has turned `base` into `new`."""
+    def plan(self, path: str, base: Any, current: Any, new: Any, *, has_default: bool = False) -> Plan:
+        """Plans to repeat in `current` what has turned `base` into `new`. A `defaultdict` makes its items empty."""
         if current == base:
             return lambda: self.aliases.restore(path, new, self.moves)
         if new == base:
             return lambda: current
-        if base is MISSING and type(new) in (list, dict, set) and isinstance(current, type(new)):
+        if base is MISSING and has_default and type(new) in (list, dict, set) and isinstance(current, type(new)):
             base = type(new)()
-        elif (parts_of(new) is None or path in self.moves) or not self.aliases.holds(path, current):
-            is_extended = isinstance(new, str) and isinstance(base, str) and new.startswith(base)
-            if new != current or is_extended or not isinstance(new, bool | str | None):
-                conflict(path)
-            return lambda: current
+        elif base is MISSING or parts_of(new) is None or path in self.moves or not self.aliases.holds(path, current):
+            # Even equal values conflict, because a flag may have guarded an effect that both calls have had.
+            conflict(path)
         if isinstance(new, set):
             if (base - new) - current:
                 conflict(path)
@@ -50,8 +49,9 @@ class Merge:
         if getattr(new, "model_extra", None) != getattr(base, "model_extra", None):
             conflict(path)
         sides = [parts_of(each) or {} for each in (base, current, new)]
+        fills = isinstance(current, collections.defaultdict)
         plans = {
-            key: self.plan(f"{path}/{key!r}", *(side.get(key, MISSING) for side in sides))
+            key: self.plan(f"{path}/{key!r}", *(side.get(key, MISSING) for side in sides), has_default=fills)
             for key in sides[1] | sides[2] | sides[0]
         }
         return lambda: fill(current, {k: item for k, plan in plans.items() if (item := plan()) is not MISSING}, current)
