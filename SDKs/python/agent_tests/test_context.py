@@ -204,3 +204,20 @@ async def test_a_retry_that_reorders_changes_does_not_double_them() -> None:
                 await asyncio.sleep(0.01)
         assert state["status"] == "paused"
         assert "another order" in state["reason"]
+
+
+async def test_a_change_inside_a_shared_object_is_reported(caplog: pytest.LogCaptureFixture) -> None:
+    class Cart:
+        def __init__(self) -> None:
+            self.items = []
+
+    async def act(basket: Basket, number: int) -> None:
+        basket.client.items.append(number)
+
+    async def shop(_: str) -> None:
+        await ask(Basket(client=Cart()))
+
+    ask = asker("openai-agents", act, 1)
+    await result_of(shop)
+    assert "client.items" in caplog.text
+    caplog.clear()

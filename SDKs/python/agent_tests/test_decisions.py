@@ -192,3 +192,14 @@ async def test_a_retry_of_the_run_starts_the_call_that_a_failure_has_prevented()
             await run.result(timeout=30)
         await run.retry()
         assert await run.result(timeout=30) == "Done: ok, seen"
+
+
+@pytest.mark.parametrize("verdict", [None, "pending"], ids=["added", "removed"])
+async def test_a_changed_approval_pauses_an_agent_with_a_session(verdict: object) -> None:
+    def remembering(asks: bool) -> Ask:
+        agent = runners.shop(tools=[openai_agents.tool(agents.function_tool(look, needs_approval=asks))])
+        return runners.output(agent, session=openai_agents.session(memory))
+
+    with contextlib.closing(agents.SQLiteSession("ann")) as memory:
+        async with deployed(remembering(bool(verdict)), remembering(not verdict), verdict, "look") as run:
+            assert "call of tool 'look'" in await reason_for_pause(run)

@@ -210,6 +210,22 @@ async def test_a_resumed_node_makes_each_direct_call_once(pay: Any) -> None:
     assert await result_of_node(body) == ["A:1", "A:2 1", "A:3 2", "A:4"]
 
 
+async def test_a_resumed_node_asks_again_with_another_system_prompt(server: ModelServer) -> None:
+    async def write(state: Ticket) -> None:
+        await writer.ainvoke([("system", state.order), ("user", "hello")])
+        confirm()
+
+    writer = chat()
+    graph = StateGraph(Ticket).add_node(write).add_edge(START, "write").compile(checkpointer())
+
+    async def ask(_: str) -> None:
+        await graph.ainvoke({"order": "French"}, THREAD)
+        await graph.ainvoke(Command(resume="yes", update={"order": "German"}), THREAD)
+
+    await result_of(ask)
+    assert [each["messages"][0]["content"] for each in server.requests] == ["French", "German"]
+
+
 async def test_a_resumed_node_keeps_the_answer_of_a_fallback(pay: Any, server: ModelServer) -> None:
     bound, server.failures = chat().bind_tools([pay]).with_fallbacks([chat("spare").bind_tools([pay])]), [(404, {})]
 

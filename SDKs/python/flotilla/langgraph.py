@@ -123,7 +123,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
             return await request_model(request, options, identity, answered, _calls_in)
 
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])
-        recorded = await once(ensure_config(), "model", identity, start)
+        # A deploy may edit the system prompt of a recorded request. Within one execution, that is another request.
+        recorded = await once(ensure_config(), "model", digest([*map(_content, messages)]), start)
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
         generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]

@@ -43,6 +43,7 @@ from .agents._agent_runs import agent_run, interrupted
 from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, record, refuse, request_model
 from .agents._context import own_context
+from .agents._decisions import needs_same_approvals
 from .agents._replay import count, digest
 from .agents._retries import for_model, unfinished
 from .errors import FlotillaError, InvalidInput, WorkflowCodeError
@@ -65,8 +66,14 @@ async def run(agent: Agent[Any], input: Any, *, approval_timeout: Duration | Non
     _check_agent(agent, config.model, set())
     if not isinstance(options.get("session"), _Session | None):
         refuse("every replay would repeat the writes of this session; wrap it in flotilla.openai_agents.session")
-    async with agent_run():
-        return await _run_with_approvals(agent, input, config, approval_timeout, options)
+    # An approval starts the runner again, which reads and writes the session in other portions.
+    outer = needs_same_approvals.get()
+    needs_same_approvals.set(outer or options.get("session") is not None)
+    try:
+        async with agent_run():
+            return await _run_with_approvals(agent, input, config, approval_timeout, options)
+    finally:
+        needs_same_approvals.set(outer)
 
 
 async def _run_with_approvals(

@@ -16,7 +16,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from .._decoding import convert, decoder, parse
-from .._encoding import encode
+from .._encoding import encode, warn
 from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, copied
@@ -54,6 +54,18 @@ def _encoded(members: dict[Any, Any]) -> dict[str, bytes]:
         with contextlib.suppress(Unencodable):
             encoded[name] = encode(item)
     return encoded
+
+
+def _shared_data(context: Any, names: list[str]) -> dict[str, bytes]:
+    """Returns the JSON of the private members, and of the public data in members that are shared."""
+    data: dict[str, bytes] = {}
+    copies = {id(item) for name, item in _members(context).items() if name in names}
+    for name, item in _attributes(context).items():
+        # Another thread may change a shared object meanwhile.
+        with contextlib.suppress(RuntimeError):
+            if id(item) not in copies:
+                data |= _encoded({name: item}) or _encoded({f"{name}.{k}": v for k, v in _members(item).items()})
+    return data
 
 
 def _assign(context: Any, name: str, value: object) -> None:
@@ -117,6 +129,7 @@ class Changes:
         own_context.set(own := _copy(self._base, self._names))
         given, aliases = _members(own), self._aliases_of(own)
         before, attributes = _encoded(given), _attributes(own)
+        shared = _shared_data(own, self._names)
 
         def describe(name: str, value: object, encoded: bytes | None) -> dict[str, Any]:
             if own is not self._context and isinstance(name, str):
@@ -137,6 +150,13 @@ class Changes:
             # A client that is created on first use has no JSON, and may be dropped.
             for name in _encoded({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
                 raise Unencodable(f"a tool has set {name!r} of its context; a replay cannot restore a private member")
+            # This is no error, because the object may be a service that outlives the run.
+            for name, data in _shared_data(own, self._names).items():
+                if shared.get(name, data) != data:
+                    warn(
+                        f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "
+                        "keep the run's data in public members that are dataclasses, models, lists or dicts"
+                    )
             return {
                 name: describe(name, members.get(name, MISSING), after.get(name))
                 for name in given | members

@@ -8,6 +8,7 @@ import collections
 import dataclasses
 import functools
 from collections.abc import Collection, Iterable
+from contextvars import ContextVar
 from typing import Any
 
 from .. import _failures
@@ -29,6 +30,9 @@ _MEANINGS = {
     "failed": "the agent's failure before any start",
 }
 _STARTS = ("step", "inline", "invalid")
+
+#: Set for an agent that makes other steps if it asks, so that a replay cannot ask in its place.
+needs_same_approvals = ContextVar("flotilla.needs_same_approvals", default=False)
 
 
 @dataclasses.dataclass(eq=False)
@@ -74,9 +78,10 @@ class Decisions:
             default=_Open(call, key, run),
         )
         recorded = await self._fix(entry, wanted, timeout)
-        if wanted == "ask" and recorded[0] in _STARTS:
+        may_differ = not needs_same_approvals.get()
+        if may_differ and wanted == "ask" and recorded[0] in _STARTS:
             self._granted[entry.key].append(recorded)
-        elif recorded[0] not in (wanted, "ask"):
+        elif recorded[0] != wanted and not (may_differ and recorded[0] == "ask"):
             execution = required("a tool")
             remedy = "roll back and resume the run, or fork it from the model request that made the call"
             execution.pause(f"{_difference(call, recorded[0], wanted)}; {remedy}")
