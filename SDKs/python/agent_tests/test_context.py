@@ -107,6 +107,7 @@ async def test_each_change_counts_once_in_any_order_and_after_any_crash(name: st
         (lambda basket: setattr(basket, "count", basket.count + 1), "changed count"),
         (lambda basket: basket.items.pop(), "changed items"),
         (lambda basket: basket.tags.pop(), "changed tags"),
+        (lambda basket: basket.tags.add(3), "changed tags"),
         (lambda basket: setattr(basket, "client", object()), "cannot restore"),
         (lambda basket: setattr(basket, "_seen", 1), "cannot restore"),
         (lambda basket: setattr(basket, "client", True), "changed client"),
@@ -221,3 +222,17 @@ async def test_a_change_inside_a_shared_object_is_reported(caplog: pytest.LogCap
     await result_of(shop)
     assert "client.items" in caplog.text
     caplog.clear()
+
+
+async def test_a_duplicate_call_sees_the_change_of_the_first() -> None:
+    @openai_agents.tool
+    async def send(runtime: agents.RunContextWrapper[Any]) -> None:
+        if "sent" not in runtime.context.items:
+            runtime.context.items.append("sent")
+
+    async def shop(_: str) -> list[str]:
+        await openai_agents.run(agent, "send send", context=(basket := Basket()))
+        return basket.items
+
+    agent = runners.shop(tools=[send])
+    assert await result_of(shop) == ["sent"]

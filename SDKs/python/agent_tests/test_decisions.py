@@ -203,3 +203,12 @@ async def test_a_changed_approval_pauses_an_agent_with_a_session(verdict: object
     with contextlib.closing(agents.SQLiteSession("ann")) as memory:
         async with deployed(remembering(bool(verdict)), remembering(not verdict), verdict, "look") as run:
             assert "call of tool 'look'" in await reason_for_pause(run)
+
+
+async def test_a_changed_approval_pauses_parallel_calls_that_share_a_context() -> None:
+    def sharing(asks: bool) -> Ask:
+        tools = [agents.function_tool(look, needs_approval=asks), agents.function_tool(look, name_override="peek")]
+        return runners.output(runners.shop(tools=[*map(openai_agents.tool, tools)]), context={"seen": []})
+
+    async with deployed(sharing(False), sharing(True), script="look peek") as run:
+        assert "call of tool 'look'" in await reason_for_pause(run)

@@ -296,3 +296,46 @@ async def test_a_failed_tool_repeats_for_a_retry_but_not_for_an_interrupt(is_int
 
     await result_of_node(body)
     assert len(calls) == (1 if is_interrupt else 2)
+
+
+class CartState(MessagesState):
+    cart: list[str]
+
+
+@pytest.mark.parametrize("reports", [False, True])
+async def test_a_tool_changes_the_state_only_by_a_command(reports: bool) -> None:
+    @tool(retry=flotilla.Retry(2, delay=0.001))
+    async def add(runtime: ToolRuntime) -> Any:
+        """Adds."""
+        (cart := runtime.state["cart"]).append("kettle")
+        if flotilla.current_step().attempt == 1:
+            raise ConnectionError
+        message = ToolMessage("ok", tool_call_id=runtime.tool_call_id)
+        return Command(update={"cart": cart, "messages": [message]}) if reports else "ok"
+
+    agent = create_agent(chat(), [add], state_schema=CartState)
+
+    async def ask(script: str) -> list[str]:
+        return (await agent.ainvoke({"cart": [], "messages": [("user", script)]}))["cart"]
+
+    if reports:
+        assert await result_of(ask, "add") == ["kettle"]
+    else:
+        with pytest.raises(flotilla.RunFailed, match="return a Command"):
+            await result_of(ask, "add")
+
+
+async def test_a_retried_node_does_not_repeat_the_at_most_once_tool_of_a_nested_agent() -> None:
+    @tool(at_most_once=True)
+    async def charge() -> None:
+        """Charges."""
+        charges.append(1)
+
+    async def body() -> None:
+        await inner.ainvoke({"messages": [("user", "charge")]})
+        raise ValueError
+
+    charges, inner = [], create_agent(chat(), [charge])
+    with pytest.raises(flotilla.RunFailed, match="nested graph"):
+        await result_of_node(body)
+    assert charges == [1]

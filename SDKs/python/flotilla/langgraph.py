@@ -25,10 +25,12 @@ from ._encoding import Duration
 from ._execution import in_workflow, required
 from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, _langgraph_hooks, text_writer
+from .agents._aliases import copied
 from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, refuse, request_model
 from .agents._context import own_context
 from .agents._langgraph_nodes import RUNTIME, once
+from .agents._langgraph_states import StateCopies
 from .agents._langgraph_streams import EMPTY, Tokens, prepared
 from .agents._replay import digest
 from .agents._retries import for_model
@@ -242,22 +244,28 @@ async def _call(call: ToolCall, execute: Callable[..., Any], input: Any, options
 
     async def invoke() -> Any:
         detached, given = _detach(config), input
-        own = own_context.get()
+        own, states = own_context.get(), StateCopies()
+
+        def argument(name: str, item: Any) -> Any:
+            if isinstance(item, ToolRuntime):
+                return dataclasses.replace(item, config=detached, context=own, state=states.of(item.state))
+            is_injected = isinstance(call.arguments, dict) and name not in call.arguments
+            return states.of(item) if is_injected else copied(item, {})
+
         if runtime := detached["configurable"].get(RUNTIME):
             detached["configurable"][RUNTIME] = runtime.override(context=own)
         if isinstance(input, dict):
-            given = {
-                name: dataclasses.replace(item, config=detached, context=own) if isinstance(item, ToolRuntime) else item
-                for name, item in input.items()
-            }
+            given = {name: argument(name, item) for name, item in input.items()}
         try:
-            return _dump(await execute(given, config=detached, callbacks=None))
+            result = await execute(given, config=detached, callbacks=None)
         except (KeyError, GraphBubbleUp) as error:
             if isinstance(error, GraphBubbleUp) or "__pregel" in str(error):
                 raise WrongState(
                     f"tool '{call.name}' interrupts or steers its graph, so it needs inline=True"
                 ) from None
             raise
+        states.check(call.name, result)
+        return _dump(result)
 
     context = getattr(config["configurable"].get(RUNTIME), "context", None)
     return await call_tool(call, invoke, options, lambda recorded: _shown(_load(recorded)), context)

@@ -79,9 +79,11 @@ async def run(agent: Agent[Any], input: Any, *, approval_timeout: Duration | Non
 async def _run_with_approvals(
     agent: Agent[Any], input: Any, config: agents.RunConfig, timeout: Duration | None, options: dict[str, Any]
 ) -> RunResult:
+    context = options.get("context")
+
     async def ask(item: agents.ToolApprovalItem) -> None:
         name, arguments = item.name or "tool", _parsed(item.arguments or "{}")
-        if answer := await approve(ToolCall(item.call_id or "", name, arguments), timeout):
+        if answer := await approve(ToolCall(item.call_id or "", name, arguments), timeout, context):
             input.approve(item)
         else:
             input.reject(item, rejection_message=answer.reason)
@@ -309,7 +311,7 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             start = invoker.start_for(call.arguments)
         else:
             start = "inline" if function_tool._is_agent_tool else "step"
-        if (denied := await denial(call, start)) is not None:
+        if (denied := await denial(call, start, context.context)) is not None:
             return _FunctionToolInvocationResult(denied.reason, is_sdk_generated_error=True)
     return await _invoke_function_tool_with_metadata(function_tool=function_tool, context=context, arguments=arguments)
 

@@ -109,7 +109,7 @@ class _Denied(Exception):
 
 async def _admitted(name: str, ctx: RunContext[Any], start: str) -> ToolCall:
     call = _call_of(ctx._tool_call) if ctx._tool_call else ToolCall(ctx.tool_call_id or "", name, None)
-    if (denied := await denial(call, start)) is not None:
+    if (denied := await denial(call, start, ctx.deps)) is not None:
         raise _Denied(denied.reason)
     return call
 
@@ -308,7 +308,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         results = DeferredToolResults()
 
         async def ask(call: messages.ToolCallPart) -> None:
-            answer = await approve(_call_of(call), self._approval_timeout)
+            answer = await approve(_call_of(call), self._approval_timeout, ctx.deps)
             results.approvals[call.tool_call_id] = answer.approved or ToolDenied(answer.reason)
 
         await asyncio.gather(*map(ask, requests.approvals))

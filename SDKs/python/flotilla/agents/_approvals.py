@@ -30,23 +30,23 @@ async def approval(
         return await _ask(name, arguments, call_id, timeout)
 
 
-async def approve(call: ToolCall, timeout: Duration | None) -> ApprovalAnswer:
+async def approve(call: ToolCall, timeout: Duration | None, context: object = None) -> ApprovalAnswer:
     """Asks about a tool call, unless an earlier execution has started it without asking."""
-    answer = await _decided(call, "ask", None if timeout is None else seconds(timeout))
+    answer = await _decided(call, "ask", None if timeout is None else seconds(timeout), context)
     return ApprovalAnswer("", True, "") if answer is None else answer
 
 
-async def denial(call: ToolCall, start: str) -> ApprovalAnswer | None:
+async def denial(call: ToolCall, start: str, context: object = None) -> ApprovalAnswer | None:
     """Precedes each start of a tool. If an earlier execution has asked instead, that answer holds."""
-    while answer := await _decided(call, start):
+    while answer := await _decided(call, start, None, context):
         pass
     return answer
 
 
-async def _decided(call: ToolCall, wanted: str, timeout: float | None = None) -> ApprovalAnswer | None:
+async def _decided(call: ToolCall, wanted: str, timeout: float | None, context: object) -> ApprovalAnswer | None:
     proceed()
     with noting():
-        decision, timeout = await decisions().decide(call, wanted, timeout)
+        decision, timeout = await decisions().decide(call, wanted, timeout, context)
         return await _ask(call.name, call.arguments, call.call_id, timeout) if decision == "ask" else None
 
 

@@ -75,10 +75,7 @@ def _seeing_originals(retry: Retry) -> Retry:
 async def record(name: str, body: Body, options: Options, identity: object = None, context: object = None) -> Any:
     """Runs a function that returns JSON as a step. It raises the function's own error, and keeps its `context`."""
     with noting():
-        async with (lock := lock_of(context)) or contextlib.nullcontext():
-            if lock:
-                proceed()
-            return await _record(name, body, options, identity, Changes(context))
+        return await _record(name, body, options, identity, Changes(context))
 
 
 async def request_model(
@@ -173,7 +170,12 @@ async def call_tool(
         try:
             if options.inline:
                 return await announced()
-            return await record(f"tool:{call.name}", announced, options, identity, context)
+            lock = lock_of(context, (call.name, identity[1]))
+            has_to_wait = lock is not None and lock.locked()
+            async with lock or contextlib.nullcontext():
+                if has_to_wait:
+                    proceed()
+                return await record(f"tool:{call.name}", announced, options, identity, context)
         except Exception as problem:
             if not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
                 if not options.inline:

@@ -41,14 +41,19 @@ def _attributes(context: Any) -> dict[Any, Any]:
     return _members(context) | dict(getattr(context, "__dict__", {}))
 
 
-def lock_of(context: Any) -> asyncio.Lock | None:
-    """Returns a lock for whole calls if the context has one. Its own cannot guard the members of a copy."""
-    if not any(isinstance(each, _LOCKS) for each in _attributes(context).values()):
+def lock_of(context: Any, call: object) -> asyncio.Lock | None:
+    """Returns the lock of the calls that must see each other's changes, which parallel copies would hide.
+
+    Those are all calls if the context has a lock. Otherwise they are equal calls, which a tool may check for.
+    """
+    if context is None:
         return None
-    return local(("context lock", id(context)), lambda: (context, asyncio.Lock()))[1]
+    has_lock = any(isinstance(each, _LOCKS) for each in _attributes(context).values())
+    return local(("context lock", id(context), None if has_lock else call), lambda: (context, asyncio.Lock()))[1]
 
 
-def _encoded(members: dict[Any, Any]) -> dict[str, bytes]:
+def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
+    """Returns the JSON of those members that have any."""
     encoded = {}
     for name, item in members.items():
         with contextlib.suppress(Unencodable):
@@ -64,7 +69,9 @@ def _shared_data(context: Any, names: list[str]) -> dict[str, bytes]:
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
             if id(item) not in copies:
-                data |= _encoded({name: item}) or _encoded({f"{name}.{k}": v for k, v in _members(item).items()})
+                data |= encoded_members({name: item}) or encoded_members(
+                    {f"{name}.{k}": v for k, v in _members(item).items()}
+                )
     return data
 
 
@@ -114,7 +121,7 @@ class Changes:
     """One call's view of the public members of a context that have JSON. Others, such as clients, are shared."""
 
     def __init__(self, context: Any) -> None:
-        self._context, self._names = context, list(_encoded(_members(context)))
+        self._context, self._names = context, list(encoded_members(_members(context)))
         self._base, self._aliases = _copy(context, self._names), self._aliases_of(context)
         # The entry keeps the context alive, so that its ID stays unique.
         self._versions = local(("context", id(context)), lambda: (context, collections.Counter[str]()))[1]
@@ -128,7 +135,7 @@ class Changes:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         own_context.set(own := _copy(self._base, self._names))
         given, aliases = _members(own), self._aliases_of(own)
-        before, attributes = _encoded(given), _attributes(own)
+        before, attributes = encoded_members(given), _attributes(own)
         shared = _shared_data(own, self._names)
 
         def describe(name: str, value: object, encoded: bytes | None) -> dict[str, Any]:
@@ -145,10 +152,10 @@ class Changes:
             )
 
         def recorded() -> dict[str, Any]:
-            after = _encoded(members := _members(own))
+            after = encoded_members(members := _members(own))
             private = _attributes(own).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.
-            for name in _encoded({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
+            for name in encoded_members({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
                 raise Unencodable(f"a tool has set {name!r} of its context; a replay cannot restore a private member")
             # This is no error, because the object may be a service that outlives the run.
             for name, data in _shared_data(own, self._names).items():

@@ -7,7 +7,7 @@ import asyncio
 import collections
 import dataclasses
 import functools
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from contextvars import ContextVar
 from typing import Any
 
@@ -44,6 +44,7 @@ class _Open:
     owner: AgentRun | None
     decisions: list[str] = dataclasses.field(default_factory=list)
     is_orphan: bool = False
+    has_siblings: bool = False
 
     @property
     def is_started(self) -> bool:
@@ -61,15 +62,18 @@ class Decisions:
         # A replay would get parallel replies in one turn, and the first execution in several.
         self._lock = asyncio.Lock()
 
-    def expect(self, calls: Iterable[ToolCall], response_id: str) -> None:
+    def expect(self, calls: Collection[ToolCall], response_id: str) -> None:
         """Takes the calls of a response."""
         run = owner()
-        self._open += [_Open(call, digest([response_id, call]), run) for call in calls]
+        self._open += [_Open(call, digest([response_id, call]), run, has_siblings=len(calls) > 1) for call in calls]
         if run is not None:
             run.on_end = functools.partial(self._end, run)
 
-    async def decide(self, call: ToolCall, wanted: str, timeout: float | None = None) -> list[Any]:
-        """Returns the decision to follow, and an approval's timeout. A replay may differ only in whether it asks."""
+    async def decide(self, call: ToolCall, wanted: str, timeout: float | None, context: object) -> list[Any]:
+        """Returns the decision to follow, and an approval's timeout. A replay may differ only in whether it asks.
+
+        A framework that runs approved calls after their siblings passes their `context`, since the order matters then.
+        """
         key, run = digest(call), owner()
         # Middleware may edit a call, and some providers reuse IDs.
         entry = min(
@@ -78,7 +82,7 @@ class Decisions:
             default=_Open(call, key, run),
         )
         recorded = await self._fix(entry, wanted, timeout)
-        may_differ = not needs_same_approvals.get()
+        may_differ = not needs_same_approvals.get() and (context is None or not entry.has_siblings)
         if may_differ and wanted == "ask" and recorded[0] in _STARTS:
             self._granted[entry.key].append(recorded)
         elif recorded[0] != wanted and not (may_differ and recorded[0] == "ask"):

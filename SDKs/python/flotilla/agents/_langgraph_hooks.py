@@ -31,7 +31,7 @@ from .._execution import in_workflow, running
 from .._workflows import current_run
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed
 from ._calls import refuse
-from ._langgraph_nodes import interrupted_tasks
+from ._langgraph_nodes import check_retry, interrupted_tasks
 from ._replay import count, local, stable_id
 
 #: The key in the metadata of wrapped models and tools.
@@ -111,7 +111,7 @@ def _monotonic() -> float:
 
 
 _enter, _tick, _should_retry_on = AsyncPregelLoop.__aenter__, AsyncPregelLoop.tick, _retry._should_retry_on
-_commit = PregelRunner.commit
+_commit, _prepare_retry = PregelRunner.commit, _retry._reset_interrupt_counter
 
 
 def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None) -> None:
@@ -137,6 +137,12 @@ def _tick_checked(self: AsyncPregelLoop) -> bool:
 
 def _should_retry_checked(retry_policy: Any, exc: Exception) -> bool:
     return not (in_workflow() and ends_agent(exc)) and _should_retry_on(retry_policy, exc)
+
+
+def _prepare_retry_checked(config: Any) -> Any:
+    if in_workflow():
+        check_retry(config)
+    return _prepare_retry(config)
 
 
 def _as_agent_run(method: Any) -> Any:
@@ -197,6 +203,7 @@ def install() -> None:
         for name in "ainvoke", "abatch":
             setattr(chain, name, _as_agent_run(getattr(chain, name)))
     vars(_retry).update(_should_retry_on=_should_retry_checked, time=_Overlay(time, monotonic=_monotonic))
+    vars(_retry).update(_reset_interrupt_counter=_prepare_retry_checked)
     # Other stores do I/O, which is refused anyway.
     for name in "batch", "abatch":
         setattr(InMemoryStore, name, _outside_workflows(getattr(InMemoryStore, name)))

@@ -10,6 +10,7 @@ from typing import Any
 
 from langgraph.errors import GraphBubbleUp
 
+from ..errors import WrongState
 from ._agent_runs import proceed
 from ._replay import local
 
@@ -41,6 +42,18 @@ class _Call:
 def interrupted_tasks() -> set[str]:
     """Returns the IDs of the nodes' tasks whose latest run has ended with an interrupt."""
     return local("interrupted tasks", set)
+
+
+def _unrepeatable() -> set[str]:
+    """Returns the namespaces of the tasks that have called an at-most-once tool."""
+    return local("unrepeatable tasks", set)
+
+
+def check_retry(config: Any) -> None:
+    """Precedes a node's retry, which starts its nested graphs from the beginning."""
+    prefix = config["configurable"].get("checkpoint_ns", "") + "|"
+    if any(each.startswith(prefix) for each in _unrepeatable()):
+        raise WrongState("a node cannot be retried, because its nested graph has called an at-most-once tool")
 
 
 class _Node:
@@ -83,6 +96,8 @@ async def once(
     run = getattr(config["configurable"].get(RUNTIME), "execution_info", None)
     if run is None or _SCRATCHPAD not in config["configurable"]:
         return await start(config)
+    if not repeats_failure:
+        _unrepeatable().add(run.checkpoint_ns)
     node = local(("node", run.checkpoint_ns, run.task_id), _Node)
     counts = node.counts(run)
     key = _parent.get(), kind, identity

@@ -40,7 +40,7 @@ class Merge:
             # Even equal values conflict, because a flag may have guarded an effect that both calls have had.
             conflict(path)
         if isinstance(new, set):
-            if (base - new) - current:
+            if (base - new) - current or (new - base) & current:
                 conflict(path)
             merged = (current - (base - new)) | (new - base)
             return lambda: fill(current, {}, merged)

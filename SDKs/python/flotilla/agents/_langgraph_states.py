@@ -1,0 +1,39 @@
+"""Keeps a tool's step from changing the graph's state in place, because a replay does not run the tool."""
+
+from typing import Any
+
+from langchain_core.messages import BaseMessage
+from langgraph.types import Command
+
+from ..errors import WrongState
+from ._aliases import copied, parts_of
+from ._context import encoded_members
+
+
+class StateCopies:
+    """The copies of the state, or of its members, that one attempt gets."""
+
+    def __init__(self) -> None:
+        self._given: list[tuple[object, dict[str, bytes]]] = []
+
+    def of(self, state: Any) -> Any:
+        """Returns a copy. It shares the messages, which are too many to copy for each call."""
+        lists = [each for each in (state, *(parts_of(state) or {}).values()) if _is_conversation(each)]
+        own = copied(state, {id(message): message for each in lists for message in each})
+        self._given.append((own, _content(own)))
+        return own
+
+    def check(self, tool: str, result: object) -> None:
+        """Refuses a change that the tool's result does not carry."""
+        has_command = any(isinstance(each, Command) for each in (result if isinstance(result, list) else [result]))
+        if not has_command and any(_content(own) != before for own, before in self._given):
+            raise WrongState(f"tool '{tool}' has changed the graph's state in place; return a Command with the update")
+
+
+def _is_conversation(value: object) -> bool:
+    return isinstance(value, list) and bool(value) and isinstance(value[0], BaseMessage)
+
+
+def _content(state: Any) -> dict[str, bytes]:
+    parts = {"": state} if isinstance(state, list | set) else parts_of(state) or {}
+    return encoded_members({name: len(item) if _is_conversation(item) else item for name, item in parts.items()})
