@@ -15,7 +15,7 @@ from langgraph.prebuilt import ToolNode, ToolRuntime, tools_condition
 from langgraph.runtime import get_runtime
 from langgraph.store.memory import InMemoryStore
 from langgraph.types import Command, RetryPolicy, TimeoutPolicy, interrupt
-from pydantic import BaseModel
+from pydantic import BaseModel, Field
 
 import flotilla
 from flotilla.agents import ToolCall
@@ -339,3 +339,20 @@ async def test_a_retried_node_does_not_repeat_the_at_most_once_tool_of_a_nested_
     with pytest.raises(flotilla.RunFailed, match="nested graph"):
         await result_of_node(body)
     assert charges == [1]
+
+
+class Order(BaseModel):
+    refunded: int = Field(0, alias="alreadyRefunded")
+
+
+async def test_a_result_that_would_come_back_changed_is_refused() -> None:
+    @tool
+    async def load() -> Command:
+        """Loads."""
+        return Command(update={"order": Order(alreadyRefunded=40)})
+
+    async def ask(_: str) -> None:
+        await load.ainvoke({})
+
+    with pytest.raises(flotilla.RunFailed, match=r"result\.update\.order\.refunded"):
+        await result_of(ask)

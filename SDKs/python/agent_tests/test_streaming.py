@@ -90,3 +90,9 @@ async def test_a_streamed_response_equals_a_plain_one(name: str, server: ModelSe
 async def test_a_stream_without_a_chunk_is_retried(name: str, server: ModelServer) -> None:
     server.empty = 1
     assert (await result_of(SHOPS[name](), "hello"), len(server.requests)) == ("Done: ", 2)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_stream_that_finishes_with_an_error_is_retried(name: str, server: ModelServer) -> None:
+    server.replies = [({"content": "Hal"}, "error")]
+    assert (await result_of(SHOPS[name](), "hello"), len(server.requests)) == ("Done: ", 2)

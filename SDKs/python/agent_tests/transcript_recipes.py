@@ -43,7 +43,7 @@ def openai_recipe(function: Any, shortens: bool = False) -> Recipe:
 
     async def turn(transcript: Transcript[Any], items: list[Any], question: str) -> None:
         result = await run(agent, [*items, {"role": "user", "content": question}])
-        await update_transcript(transcript, items, result.to_input_list())
+        await update_transcript(transcript, result.to_input_list())
 
     return turn
 
@@ -62,7 +62,7 @@ def langgraph_recipe(function: Any, shortens: bool = False) -> Recipe:
 
     async def turn(transcript: Transcript[Any], items: list[Any], question: str) -> None:
         state = await agent.ainvoke({"messages": [*messages_from_dict(items), ("user", question)]})
-        await update_transcript(transcript, items, messages_to_dict(state["messages"]))
+        await update_transcript(transcript, messages_to_dict(state["messages"]))
 
     return turn
 

@@ -25,7 +25,7 @@ from ._encoding import Duration
 from ._execution import in_workflow, required
 from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, _langgraph_hooks, text_writer
-from .agents._aliases import copied
+from .agents._aliases import copied, first_difference
 from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, refuse, request_model
 from .agents._context import own_context
@@ -33,7 +33,7 @@ from .agents._langgraph_nodes import RUNTIME, once
 from .agents._langgraph_states import StateCopies
 from .agents._langgraph_streams import EMPTY, Tokens, prepared
 from .agents._replay import digest
-from .agents._retries import for_model
+from .agents._retries import check_finish, for_model
 from .errors import Rejected, Unencodable, WrongState
 
 __all__ = ["checkpointer", "model", "tool"]
@@ -114,6 +114,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                     if str(error) == EMPTY:
                         raise ConnectionError("the model's stream has ended before its first chunk") from error
                     raise
+                check_finish(result.generations[0].message.response_metadata.get("finish_reason"))
                 tokens.correct(result.generations[0].message)
                 if stream and not tokens.has_streamed:
                     write(result.generations[0].text)
@@ -289,6 +290,8 @@ def _dump(result: object) -> Any:
         kind, data = _SERIALIZER.dumps_typed(result)
     except TypeError as error:
         raise Unencodable(f"the result of a tool cannot be recorded: {error}") from None
+    if path := first_difference(result, _SERIALIZER.loads_typed((kind, data)), "result"):
+        raise Unencodable(f"LangGraph's serializer would change {path} of a tool; return plain JSON in its place")
     return {"format": kind, "data": base64.b64encode(data).decode()}
 
 

@@ -45,7 +45,7 @@ from .agents._calls import Options, call_tool, record, refuse, request_model
 from .agents._context import own_context
 from .agents._decisions import needs_same_approvals
 from .agents._replay import count, digest
-from .agents._retries import for_model, unfinished
+from .agents._retries import check_finish, for_model, unfinished
 from .errors import FlotillaError, InvalidInput, WorkflowCodeError
 
 __all__ = ["mcp_server", "model", "run", "session", "tool"]
@@ -169,9 +169,18 @@ _requires_finish = ContextVar("flotilla.requires_finish", default=False)
 _handle_stream = vars(ChatCmplStreamHandler)["handle_stream"].__func__
 
 
-def _handle_stream_checked(*args: Any, **kwargs: Any) -> Any:
+async def _checked_chunks(stream: AsyncIterator[Any]) -> AsyncIterator[Any]:
+    async for chunk in stream:
+        for choice in chunk.choices or ():
+            check_finish(choice.finish_reason)
+        yield chunk
+
+
+def _handle_stream_checked(cls: object, response: object, stream: Any, *args: Any, **kwargs: Any) -> Any:
     """The SDK requires a finish reason only from OpenAI's own address, and has no setting for that."""
-    return _handle_stream(*args, **kwargs | ({"require_finish_reason": True} if _requires_finish.get() else {}))
+    if _requires_finish.get():
+        stream, kwargs["require_finish_reason"] = _checked_chunks(stream), True
+    return _handle_stream(cls, response, stream, *args, **kwargs)
 
 
 ChatCmplStreamHandler.handle_stream = classmethod(_handle_stream_checked)  # type: ignore[method-assign, assignment]

@@ -42,7 +42,7 @@ from .agents._calls import Body, Options, call_tool, record, refuse, request_mod
 from .agents._context import own_context
 from .agents._decisions import decisions
 from .agents._replay import digest, stable_id
-from .agents._retries import for_model, unfinished
+from .agents._retries import check_finish, for_model, unfinished
 from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
 
 __all__ = ["Durability", "ToolOptions"]
@@ -334,6 +334,10 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         is_cut = response.state == "incomplete" or not getattr(streamed, "_has_finish_reason", True)
         if is_cut and self._requires_finish and not streamed.cancelled:
             raise ModelConnectionError(model_name=model.model_name, message=unfinished("Durability"), phase="read")
+        try:
+            check_finish((response.provider_details or {}).get("finish_reason"))
+        except ConnectionError as error:
+            raise ModelConnectionError(model_name=model.model_name, message=str(error), phase="read") from None
         return super()._completed_stream_result(params, model, streamed, response, start)
 
     async def _emit_text(self, ctx: RunContext[Any], stream: AsyncIterable[messages.AgentStreamEvent]) -> None:

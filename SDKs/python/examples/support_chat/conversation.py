@@ -52,7 +52,7 @@ async def support_chat() -> None:
         result = await agent.run(question, message_history=history)
     except flotilla.OutcomeUnknown:
         await shown.emit(Note("failure", "The refund was interrupted. Check your account before you ask again."))
-    except AgentRunError:
+    except (AgentRunError, flotilla.StepFailed):
         flotilla.logger.exception("The agent has failed")
         await shown.emit(Note("failure", "The assistant could not finish its answer."))
     else:

@@ -8,6 +8,7 @@ from typing import Any
 from pydantic import BaseModel
 
 from .._encoding import encode
+from .._equal_values import has_zone
 from ..errors import Unencodable
 
 
@@ -95,3 +96,16 @@ def copied(value: Any, memo: dict[int, Any]) -> Any:
     own = memo[id(value)] = copy.copy(value)
     memo[id(value)] = fill(own, {key: copied(item, memo) for key, item in parts.items()}, value)
     return memo[id(value)]
+
+
+def first_difference(given: Any, restored: Any, path: str) -> str | None:
+    """Returns the path of a part that a round trip has changed. A tuple may become a list."""
+    if type(restored) is not type(given) and (type(given), type(restored)) != (tuple, list):
+        # LangChain hands out text in a subclass of `str`.
+        return None if isinstance(given, str) and given == restored else path
+    if (parts := parts_of(given)) and parts.keys() == (others := parts_of(restored) or {}).keys():
+        found = (first_difference(item, others[key], f"{path}.{key}") for key, item in parts.items())
+        return next(filter(None, found), None)
+    # NaN and arrays do not compare as equal.
+    is_equal = repr(given) == repr(restored) or ((given == restored) is True and not has_zone(given))
+    return None if is_equal or (type(given) is tuple and not given and not restored) else path

@@ -7,9 +7,10 @@ from .._transcripts import Transcript
 T = TypeVar("T")
 
 
-async def update_transcript(transcript: Transcript[T], before: list[T], after: list[T]) -> None:
-    """Changes a transcript's items from `before` to `after`. It only appends, unless earlier items have changed."""
-    if after[: len(before)] != before:
+async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
+    """Sets a transcript's items. It only appends, unless earlier items have changed."""
+    before = await transcript.read()
+    if items[: len(before)] != before:
         await transcript.clear()
         before = []
-    await transcript.append(*after[len(before) :])
+    await transcript.append(*items[len(before) :])

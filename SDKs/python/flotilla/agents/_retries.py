@@ -57,6 +57,12 @@ def _delay(headers: dict[str, str]) -> float | None:
     return None
 
 
+def check_finish(reason: object) -> None:
+    """Raises for the finish reasons with which gateways and servers report that they have broken off."""
+    if reason in ("error", "abort", "network_error", "insufficient_system_resource"):
+        raise ConnectionError(f"the model's answer has broken off with the finish reason '{reason}'")
+
+
 def unfinished(holder: str) -> str:
     """Describes a stream without a finish reason. `holder` takes the option that allows one."""
     return (
