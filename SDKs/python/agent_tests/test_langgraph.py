@@ -1,5 +1,6 @@
 """The features of LangGraph and LangChain in a workflow."""
 
+import asyncio
 from typing import Any
 
 import openai
@@ -224,6 +225,26 @@ async def test_a_resumed_node_asks_again_with_another_system_prompt(server: Mode
 
     await result_of(ask)
     assert [each["messages"][0]["content"] for each in server.requests] == ["French", "German"]
+
+
+async def test_the_branches_of_a_resumed_node_keep_their_results_of_equal_calls(pay: Any, server: ModelServer) -> None:
+    @tool(inline=True)
+    async def wait(seconds: float) -> None:
+        """Waits."""
+        await asyncio.sleep(seconds)
+
+    async def branch(seconds: float) -> list[str]:
+        await wait.ainvoke({"seconds": seconds})
+        return [await pay.ainvoke({"order": "A"}), (await writer.ainvoke("hello")).content]
+
+    async def body() -> None:
+        seen.append(await asyncio.gather(branch(0.5), branch(0)))
+        confirm()
+
+    seen, writer, server.replies = [], chat(), [({"content": text}, "stop") for text in ("one", "two")]
+    await result_of_node(body)
+    assert len(seen) > 1
+    assert seen == [seen[0]] * len(seen)
 
 
 async def test_a_resumed_node_keeps_the_answer_of_a_fallback(pay: Any, server: ModelServer) -> None:

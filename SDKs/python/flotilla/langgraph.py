@@ -223,7 +223,7 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         if answer is None or answer.approved:
             answer, outcome = await once(config, "tool", identity, start, not options.at_most_once)
         if answer is not None:
-            if not call.call_id:
+            if kwargs.get("tool_call_id") is None:
                 raise Rejected(answer.reason)
             return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
         return outcome if options.inline else _load(deepcopy(outcome))

@@ -4,12 +4,14 @@ import asyncio
 import collections
 import dataclasses
 import functools
+import itertools
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
 
 from langgraph.errors import GraphBubbleUp
 
+from .._execution import required
 from ..errors import WrongState
 from ._agent_runs import proceed
 from ._replay import local
@@ -27,6 +29,8 @@ class _Call:
     task: asyncio.Task[Any]
     #: The counters by which LangGraph has numbered the call's interrupts, tasks and subgraphs.
     drawn: list[str]
+    #: The places of the calling task, which tell equal calls of parallel branches apart.
+    places: tuple[int, ...]
     #: Whether a fallback or a second try has made up for the call's failure.
     is_handled: bool = False
 
@@ -59,23 +63,35 @@ def check_retry(config: Any) -> None:
 class _Node:
     def __init__(self) -> None:
         #: An inline tool of an earlier run may still make calls.
-        self._runs: list[tuple[object, collections.Counter[object]]] = []
+        self._runs: list[tuple[object, dict[object, set[int]]]] = []
         self.calls: dict[object, _Call] = {}
         #: The model requests that neither a tool's result nor an interrupt has followed.
         self.unused: list[object] = []
 
-    def counts(self, run: Any) -> collections.Counter[object]:
+    def taken(self, run: Any) -> dict[object, set[int]]:
         """Returns a run's occurrences of each call. LangGraph makes a new `ExecutionInfo` whenever it starts a node."""
-        for known, counts in self._runs:
+        for known, taken in self._runs:
             if known is run:
-                return counts
+                return taken
         if run.node_attempt > 1:
             # The node may have failed because of these answers.
             for slot in self.unused:
                 self.calls.pop(slot, None)
         self.unused.clear()
-        self._runs.append((run, counts := collections.Counter()))
-        return counts
+        self._runs.append((run, taken := collections.defaultdict(set)))
+        return taken
+
+    def occurrence(self, key: object, taken: set[int], places: tuple[int, ...]) -> int:
+        """Prefers the call of the same branch, because remembered results change the order of the branches."""
+
+        def likeness(index: int) -> int:
+            pairs = zip(self.calls[key, index].places, places, strict=False)
+            return len([*itertools.takewhile(lambda pair: pair[0] == pair[1], pairs)])
+
+        free = (index for index in itertools.count() if index not in taken)
+        first = next(free)
+        known = itertools.takewhile(lambda index: (key, index) in self.calls, itertools.chain([first], free))
+        return max(known, key=likeness, default=first)
 
 
 def _noting_counters(config: Any, drawn: list[str]) -> Any:
@@ -99,11 +115,11 @@ async def once(
     if not repeats_failure:
         _unrepeatable().add(run.checkpoint_ns)
     node = local(("node", run.checkpoint_ns, run.task_id), _Node)
-    counts = node.counts(run)
-    key = _parent.get(), kind, identity
-    slot = key, counts[key]
+    key, branch = (_parent.get(), kind, identity), required("a node").branch()
+    taken = node.taken(run)[key]
+    slot = key, node.occurrence(key, taken, branch.places)
     failed = [each for index in range(slot[1]) if (each := node.calls.get((key, index))) and each.has_failed]
-    counts[key] += 1
+    taken.add(slot[1])
     drawn: list[str] = []
 
     async def call() -> Any:
@@ -120,7 +136,9 @@ async def once(
         # The answer to an interrupt is no retry.
         repeats_failure = repeats_failure and run.task_id not in interrupted_tasks()
     if known is None or (repeats_failure and known.has_failed and not known.is_handled):
-        known = node.calls[slot] = _Call(asyncio.create_task(call()), drawn)
+        known = node.calls[slot] = _Call(asyncio.create_task(call()), drawn, branch.places)
+        # The next run lacks this task, and must have the same places.
+        branch.children -= 1
         if kind == "model":
             node.unused.append(slot)
     else:
