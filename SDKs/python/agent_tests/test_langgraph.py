@@ -7,6 +7,7 @@ import openai
 import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import HumanInTheLoopMiddleware
+from langchain_core.documents import Document
 from langchain_core.messages import ToolMessage, messages_to_dict
 from langchain_openai import ChatOpenAI
 from langgraph.checkpoint.memory import InMemorySaver
@@ -323,8 +324,8 @@ class CartState(MessagesState):
     cart: list[str]
 
 
-@pytest.mark.parametrize("reports", [False, True])
-async def test_a_tool_changes_the_state_only_by_a_command(reports: bool) -> None:
+@pytest.mark.parametrize("reports", ["nothing", "message", "cart"])
+async def test_a_tool_changes_the_state_only_by_a_command(reports: str) -> None:
     @tool(retry=flotilla.Retry(2, delay=0.001))
     async def add(runtime: ToolRuntime) -> Any:
         """Adds."""
@@ -332,14 +333,15 @@ async def test_a_tool_changes_the_state_only_by_a_command(reports: bool) -> None
         if flotilla.current_step().attempt == 1:
             raise ConnectionError
         message = ToolMessage("ok", tool_call_id=runtime.tool_call_id)
-        return Command(update={"cart": cart, "messages": [message]}) if reports else "ok"
+        update = {"messages": [message]} | ({"cart": cart} if reports == "cart" else {})
+        return "ok" if reports == "nothing" else Command(update=update)
 
     agent = create_agent(chat(), [add], state_schema=CartState)
 
     async def ask(script: str) -> list[str]:
         return (await agent.ainvoke({"cart": [], "messages": [("user", script)]}))["cart"]
 
-    if reports:
+    if reports == "cart":
         assert await result_of(ask, "add") == ["kettle"]
     else:
         with pytest.raises(flotilla.RunFailed, match="return a Command"):
@@ -377,3 +379,27 @@ async def test_a_result_that_would_come_back_changed_is_refused() -> None:
 
     with pytest.raises(flotilla.RunFailed, match=r"result\.update\.order\.refunded"):
         await result_of(ask)
+
+
+async def test_an_artifact_keeps_its_documents() -> None:
+    @tool
+    async def search() -> ToolMessage:
+        """Searches."""
+        return ToolMessage("found", artifact=[Document("kettle")], tool_call_id="call")
+
+    async def ask(_: str) -> str:
+        return (await search.ainvoke({})).artifact[0].page_content
+
+    assert await result_of(ask) == "kettle"
+
+
+async def test_a_resumed_node_cannot_change_its_system_prompt_after_a_tool_call(pay: Any, server: ModelServer) -> None:
+    async def body() -> None:
+        answer = await bound.ainvoke([("system", str(await flotilla.uuid())), ("user", "pay")])
+        await pay.ainvoke(answer.tool_calls[0])
+        confirm()
+
+    bound = chat().bind_tools([pay])
+    with pytest.raises(flotilla.RunFailed, match="could repeat"):
+        await result_of_node(body)
+    assert len(server.requests) == 1

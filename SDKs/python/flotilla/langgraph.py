@@ -127,7 +127,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
 
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])
         # A deploy may edit the system prompt of a recorded request. Within one execution, that is another request.
-        recorded = await once(ensure_config(), "model", digest([*map(_content, messages)]), start)
+        recorded = await once(ensure_config(), "model", identity, start, detail=digest([*map(_content, messages)]))
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
         generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]
@@ -286,6 +286,9 @@ def _dump(result: object) -> Any:
     """A plain message stays readable. Commands and artifacts need LangGraph's own format to keep their types."""
     if isinstance(result, ToolMessage) and result.artifact is None:
         return to_jsonable_python(message_to_dict(result))
+    if isinstance(result, ToolMessage):
+        # Inside its message, an artifact's models would become dicts.
+        return _dump(result.model_copy(update={"artifact": None})) | {"artifact": _dump(result.artifact)}
     try:
         kind, data = _SERIALIZER.dumps_typed(result)
     except TypeError as error:
@@ -298,4 +301,5 @@ def _dump(result: object) -> Any:
 def _load(recorded: dict[str, Any]) -> Any:
     if "format" in recorded:
         return _SERIALIZER.loads_typed((recorded["format"], base64.b64decode(recorded["data"])))
-    return messages_from_dict([recorded])[0]
+    message = messages_from_dict([recorded])[0]
+    return message.model_copy(update={"artifact": _load(recorded["artifact"])}) if "artifact" in recorded else message

@@ -165,7 +165,8 @@ def model(
     return _Model(inner, Options(for_model(retry, agents.AgentsException)), stream, require_finish_signal)
 
 
-_requires_finish = ContextVar("flotilla.requires_finish", default=False)
+#: None outside a model's step.
+_requires_finish: ContextVar[bool | None] = ContextVar("flotilla.requires_finish", default=None)
 _handle_stream = vars(ChatCmplStreamHandler)["handle_stream"].__func__
 
 
@@ -179,7 +180,9 @@ async def _checked_chunks(stream: AsyncIterator[Any]) -> AsyncIterator[Any]:
 def _handle_stream_checked(cls: object, response: object, stream: Any, *args: Any, **kwargs: Any) -> Any:
     """The SDK requires a finish reason only from OpenAI's own address, and has no setting for that."""
     if _requires_finish.get():
-        stream, kwargs["require_finish_reason"] = _checked_chunks(stream), True
+        kwargs["require_finish_reason"] = True
+    if _requires_finish.get() is not None:
+        stream = _checked_chunks(stream)
     return _handle_stream(cls, response, stream, *args, **kwargs)
 
 

@@ -31,6 +31,8 @@ class _Call:
     drawn: list[str]
     #: The places of the calling task, which tell equal calls of parallel branches apart.
     places: tuple[int, ...]
+    #: A digest of all messages of a model request. Its key leaves out the system prompt.
+    detail: str
     #: Whether a fallback or a second try has made up for the call's failure.
     is_handled: bool = False
 
@@ -67,6 +69,7 @@ class _Node:
         self.calls: dict[object, _Call] = {}
         #: The model requests that neither a tool's result nor an interrupt has followed.
         self.unused: list[object] = []
+        self.has_called_tool = False
 
     def taken(self, run: Any) -> dict[object, set[int]]:
         """Returns a run's occurrences of each call. LangGraph makes a new `ExecutionInfo` whenever it starts a node."""
@@ -78,10 +81,10 @@ class _Node:
             for slot in self.unused:
                 self.calls.pop(slot, None)
         self.unused.clear()
-        self._runs.append((run, taken := collections.defaultdict(set)))
+        self._runs.append((run, taken := collections.defaultdict[object, set[int]](set)))
         return taken
 
-    def occurrence(self, key: object, taken: set[int], places: tuple[int, ...]) -> int:
+    def occurrence(self, key: object, taken: set[int], places: tuple[int, ...], detail: str) -> int:
         """Prefers the call of the same branch, because remembered results change the order of the branches."""
 
         def likeness(index: int) -> int:
@@ -91,7 +94,7 @@ class _Node:
         free = (index for index in itertools.count() if index not in taken)
         first = next(free)
         known = itertools.takewhile(lambda index: (key, index) in self.calls, itertools.chain([first], free))
-        return max(known, key=likeness, default=first)
+        return max(known, key=lambda index: (self.calls[key, index].detail == detail, likeness(index)), default=first)
 
 
 def _noting_counters(config: Any, drawn: list[str]) -> Any:
@@ -105,7 +108,12 @@ def _noting_counters(config: Any, drawn: list[str]) -> Any:
 
 
 async def once(
-    config: Any, kind: str, identity: str, start: Callable[[Any], Awaitable[Any]], repeats_failure: bool = True
+    config: Any,
+    kind: str,
+    identity: str,
+    start: Callable[[Any], Awaitable[Any]],
+    repeats_failure: bool = True,
+    detail: str = "",
 ) -> Any:
     """Calls `start` with a config, unless an earlier run of the node has made this occurrence of the call."""
     proceed()
@@ -117,7 +125,7 @@ async def once(
     node = local(("node", run.checkpoint_ns, run.task_id), _Node)
     key, branch = (_parent.get(), kind, identity), required("a node").branch()
     taken = node.taken(run)[key]
-    slot = key, node.occurrence(key, taken, branch.places)
+    slot = key, node.occurrence(key, taken, branch.places, detail)
     failed = [each for index in range(slot[1]) if (each := node.calls.get((key, index))) and each.has_failed]
     taken.add(slot[1])
     drawn: list[str] = []
@@ -132,11 +140,19 @@ async def once(
         return result
 
     known = node.calls.get(slot)
+    if known and known.detail != detail:
+        if node.has_called_tool and not known.has_failed:
+            raise WrongState(
+                "a node runs again with another system prompt, so the model could repeat its tool calls; "
+                "build the prompt in an earlier node"
+            )
+        known = None
+    node.has_called_tool |= kind == "tool"
     if known and known.has_failed and not known.was_stopped and run.node_attempt == 1:
         # The answer to an interrupt is no retry.
         repeats_failure = repeats_failure and run.task_id not in interrupted_tasks()
     if known is None or (repeats_failure and known.has_failed and not known.is_handled):
-        known = node.calls[slot] = _Call(asyncio.create_task(call()), drawn, branch.places)
+        known = node.calls[slot] = _Call(asyncio.create_task(call()), drawn, branch.places, detail)
         # The next run lacks this task, and must have the same places.
         branch.children -= 1
         if kind == "model":

@@ -25,9 +25,15 @@ class StateCopies:
 
     def check(self, tool: str, result: object) -> None:
         """Refuses a change that the tool's result does not carry."""
-        has_command = any(isinstance(each, Command) for each in (result if isinstance(result, list) else [result]))
-        if not has_command and any(_content(own) != before for own, before in self._given):
-            raise WrongState(f"tool '{tool}' has changed the graph's state in place; return a Command with the update")
+        commands = [each for each in (result if isinstance(result, list) else [result]) if isinstance(each, Command)]
+        updates = [item for each in commands for item in each._update_as_tuples()]
+        names = {name for name, _ in updates}
+        for own, before in self._given:
+            after = _content(own)
+            changed = {name for name in before | after if before.get(name) != after.get(name)}
+            # The tool may have got one member of the state, whose name is unknown here.
+            if changed - names and not any(_content(value) == after for _, value in updates):
+                raise WrongState(f"tool '{tool}' has changed the state in place; return a Command with the update")
 
 
 def _is_conversation(value: object) -> bool:
