@@ -28,6 +28,13 @@ async def lookup() -> str:
     return secrets.token_urlsafe(1500)
 
 
+class Unread(flotilla.Transcript[object]):
+    """Looks empty, so that the turns before the samples are fast and only append."""
+
+    async def read(self) -> list[object]:
+        return []
+
+
 def logged_bytes(data: str) -> int:
     segments = sorted(Path(data, "log").glob("*.seg"))
     if int(segments[0].stem) != 1:
@@ -54,8 +61,8 @@ async def measure(framework: str, data: str, turns: int, samples: int, is_full: 
     async def chat(done: int) -> None:
         await flotilla.emit(done)
         question = await questions.receive()
-        history = await messages.read() if is_full or done >= turns else []
-        await recipe(messages, history, question)
+        transcript = messages if is_full or done >= turns else Unread(messages.name)
+        await recipe(transcript, await transcript.read(), question)
         await flotilla.continue_as_new(done + 1)
 
     outside = contextvars.copy_context()

@@ -212,3 +212,15 @@ async def test_a_changed_approval_pauses_parallel_calls_that_share_a_context() -
 
     async with deployed(sharing(False), sharing(True), script="look peek") as run:
         assert "call of tool 'look'" in await reason_for_pause(run)
+
+
+async def test_the_verdict_of_a_removed_guard_does_not_become_the_answer(server: ModelServer) -> None:
+    @agents.input_guardrail(run_in_parallel=False)
+    async def screen(context: Any, agent: Any, input: Any) -> agents.GuardrailFunctionOutput:
+        await openai_agents.run(guard, input)
+        return agents.GuardrailFunctionOutput(None, False)
+
+    guard, server.replies = runners.shop().clone(name="guard"), [({"content": "not spam"}, "stop")]
+    old, new = runners.output(runners.shop(input_guardrails=[screen])), runners.output(runners.shop())
+    async with deployed(old, new, script="hello") as run:
+        assert await run.result() == ["Done: ", "Done: "]

@@ -123,7 +123,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
 
         async def start(config: object) -> Any:
             answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
-            return await request_model(request, options, identity, answered, _calls_in)
+            node = ensure_config()["metadata"].get("langgraph_node")
+            return await request_model(request, options, digest([node, identity]), answered, _calls_in)
 
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])
         # A deploy may edit the system prompt of a recorded request. Within one execution, that is another request.

@@ -106,13 +106,20 @@ async def _run_with_approvals(
 
 
 _run = AgentRunner.run
+#: Tells the requests of a guardrail or a delegate from those of an agent with the same input.
+_first_agent = ContextVar("flotilla.first_agent", default="")
 
 
 @functools.wraps(_run)
-async def _run_checked(*args: Any, **kwargs: Any) -> RunResult:
+async def _run_checked(self: AgentRunner, starting_agent: Agent[Any], *args: Any, **kwargs: Any) -> RunResult:
     """The SDK starts the delegates of `as_tool` itself, and not through `run`."""
-    async with agent_run() if in_workflow() else contextlib.nullcontext():
-        return await _run(*args, **kwargs)
+    outer = _first_agent.get()
+    _first_agent.set(starting_agent.name)
+    try:
+        async with agent_run() if in_workflow() else contextlib.nullcontext():
+            return await _run(self, starting_agent, *args, **kwargs)
+    finally:
+        _first_agent.set(outer)
 
 
 AgentRunner.run = _run_checked  # type: ignore[method-assign]
@@ -196,10 +203,10 @@ def _items(input: Any) -> list[dict[str, Any]]:
 
 
 def _identity(items: list[dict[str, Any]]) -> str:
-    """Identifies a request by what users and tools have said. The order of results depends on approvals."""
+    """Identifies a request by its agent, and what users and tools have said. Approvals reorder the results."""
     results = sorted((each for each in items if "output" in each), key=lambda each: str(each.get("call_id")))
     questions = [each.get("content") for each in items if each.get("role") == "user"]
-    return digest([questions, [each["output"] for each in results]])
+    return digest([_first_agent.get(), questions, [each["output"] for each in results]])
 
 
 def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
