@@ -288,7 +288,7 @@ class Branch(asyncio.Task[Any]):
 
     def uncancel(self) -> int:
         if self.is_spared and self.cancelling() == 1:
-            # The cancellation that waits takes over, so the task does not go on after a timeout of its own.
+            # The cancellation that waits takes over, so the task does not continue after its own timeout.
             return 1
         remaining = super().uncancel()
         if remaining < self.owed:
