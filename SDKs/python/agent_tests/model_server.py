@@ -147,7 +147,7 @@ class _Handler(BaseHTTPRequestHandler):
         # The length lets the client tell a lost connection from the end of the answer.
         self._begin(200, "text/event-stream", {"Content-Length": "1000000"} if stalls else {})
         send({"index": 0, "delta": {"role": "assistant"} | ({} if "content" in reply else reply)})
-        for word in re.findall(r"\S+\s*", reply.get("content", "")):
+        for word in re.findall(r"\S*?[\ud800-\udbff]|\S+\s*", reply.get("content", "")):
             send({"index": 0, "delta": {"content": word}})
             if stalls:
                 self.rfile.read()

@@ -19,7 +19,7 @@ from flotilla import langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import ModelServer, call_of
-from shops import SHOPS, Ask, events_of, reason_for_pause
+from shops import SHOPS, Ask, events_of, reason_for_pause, started
 
 pytestmark = pytest.mark.flotilla
 each_framework = pytest.mark.parametrize("name", SHOPS)
@@ -224,3 +224,29 @@ async def test_the_verdict_of_a_removed_guard_does_not_become_the_answer(server:
     old, new = runners.output(runners.shop(input_guardrails=[screen])), runners.output(runners.shop())
     async with deployed(old, new, script="hello") as run:
         assert await run.result() == ["Done: ", "Done: "]
+
+
+@each_framework
+async def test_readers_learn_that_a_timeout_has_withdrawn_a_request_for_approval(name: str) -> None:
+    async def shop(script: str) -> None:
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(ask(script), 3_600)
+
+    ask = version(name, asks=True)
+    async with started(shop, "pay") as run:
+        await run.result(timeout=7_200)
+        request, outcome = await events_of(run)
+    assert (outcome.id, outcome.approved) == (request.id, False)
+
+
+async def test_a_fork_from_a_tool_may_approve_a_parallel_call_that_was_denied_later() -> None:
+    @flotilla.workflow
+    async def chat() -> str:
+        return await ask("look pay")
+
+    ask = version("pydantic-ai", asks=True)
+    async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
+        await answer_first(run := await node.start(chat), False)
+        assert await run.result() == "Done: seen, no"
+        await answer_first(fork := await run.fork("tool:look"), True)
+        assert await fork.result(timeout=10) == "Done: seen, paid"

@@ -12,7 +12,7 @@ import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import langgraph, openai_agents
 from model_server import ModelServer, call_of
-from shops import SHOPS, Ask, result_of
+from shops import SHOPS, Ask, events_of, result_of, started
 
 pytestmark = pytest.mark.flotilla
 
@@ -96,3 +96,11 @@ async def test_a_stream_without_a_chunk_is_retried(name: str, server: ModelServe
 async def test_a_stream_that_finishes_with_an_error_is_retried(name: str, server: ModelServer) -> None:
     server.replies = [({"content": "Hal"}, "error")]
     assert (await result_of(SHOPS[name](), "hello"), len(server.requests)) == ("Done: ", 2)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_an_emoji_that_is_split_across_chunks_arrives_whole(name: str, server: ModelServer) -> None:
+    server.replies = [({"content": "a\ud83d\ude00 b\ud83d"}, "stop")]
+    async with started(SHOPS[name](), "hello") as run:
+        assert await run.result(timeout=30) == "a\U0001f600 b\ufffd"
+        assert "".join(each.text for each in await events_of(run)) == "a\U0001f600 b\ufffd"

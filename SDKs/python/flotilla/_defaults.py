@@ -150,7 +150,17 @@ def restore(decode: Decoder, recorded: bytes, payload: bytes, value: object) -> 
             given = parse(payload)
             wanted = {(id(each.owner), each.key) for each in _added(value, given, ())}
             value = convert(restorer, _pruned(parse(completed), given, wanted))
-    for route, snapshot in fixed.get("snapshots", ()):
+    return with_snapshots(value, fixed.get("snapshots", ()))
+
+
+def additions(value: object, given: Any) -> list[tuple[list[Any], Any]]:
+    """Returns the route to each part of a value that its parsed payload lacks, and that part."""
+    return [([], value)] if given is None else [(_route(each.path), each.member) for each in _added(value, given, ())]
+
+
+def with_snapshots(value: Any, snapshots: list[Any]) -> Any:
+    """Restores a snapshot at the end of each route."""
+    for route, snapshot in snapshots:
         value = convert(functools.partial(_put, route=route, snapshot=snapshot), value)
     return value
 

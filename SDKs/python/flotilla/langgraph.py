@@ -19,12 +19,13 @@ from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 from langgraph.errors import GraphBubbleUp
 from langgraph.prebuilt import ToolRuntime
+from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
 from ._encoding import Duration
 from ._execution import in_workflow, required
 from ._steps import Retry
-from .agents import MODEL_RETRY, ToolCall, _langgraph_hooks, text_writer
+from .agents import MODEL_RETRY, ToolCall, _langgraph_hooks, _langgraph_outputs, text_writer
 from .agents._aliases import copied, first_difference
 from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, refuse, request_model
@@ -32,6 +33,7 @@ from .agents._context import own_context
 from .agents._langgraph_nodes import RUNTIME, once
 from .agents._langgraph_states import StateCopies
 from .agents._langgraph_streams import EMPTY, Tokens, prepared
+from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model
 from .errors import Rejected, Unencodable, WrongState
@@ -44,6 +46,7 @@ _INPUTS = ("human", "user", "tool")
 _SERIALIZER = JsonPlusSerializer()
 
 _langgraph_hooks.install()
+_langgraph_outputs.install()
 
 
 def checkpointer() -> InMemorySaver:
@@ -89,6 +92,13 @@ def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
     return [ToolCall(each["id"] or "", each["name"], each["args"]) for each in calls]
 
 
+def _validated(schema: type[BaseModel], text: str) -> BaseModel:
+    try:
+        return schema.model_validate_json(text)
+    except ValueError as error:
+        refuse(f"the model's step has accepted an output that {schema.__name__} now rejects: {error}")
+
+
 def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
     """Returns a copy of a chat model whose requests are steps. Without `stream`, they emit no text."""
     if not isinstance(inner, BaseChatModel):
@@ -100,6 +110,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
     ) -> ChatResult:
         if not in_workflow():
             return await base._agenerate_with_cache(self, messages, stop, run_manager, **kwargs)
+        schema: Any = kwargs.get("response_format")
+        is_typed = hasattr(schema, "model_validate_json")
 
         async def request() -> Any:
             _detach(None)
@@ -118,6 +130,10 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                 tokens.correct(result.generations[0].message)
                 if stream and not tokens.has_streamed:
                     write(result.generations[0].text)
+            for each in result.generations if is_typed else ():
+                # A dump of the model need not validate to the same value.
+                if isinstance(each.message.additional_kwargs.get("parsed"), BaseModel):
+                    each.message.additional_kwargs["parsed"] = parsed(each.text)
             answers = [message_to_dict(each.message) for each in result.generations]
             return to_jsonable_python({"messages": answers, "details": result.llm_output})
 
@@ -132,6 +148,9 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
         generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]
+        for each in generations if is_typed else ():
+            if (extra := each.message.additional_kwargs).get("parsed") is not None:
+                extra["parsed"] = await _langgraph_outputs.with_defaults(_validated(schema, each.text), each.text)
         return ChatResult(generations=generations, llm_output=recorded["details"])
 
     def _generate_with_cache(self: M, *args: Any, **kwargs: Any) -> ChatResult:
@@ -217,8 +236,15 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         identity = digest(call)
 
         async def start(config: Any) -> Any:
-            denied = await denial(call, _inline_start(self, tool_input, call) if options.inline else "step")
-            return denied, await _call(call, execute, tool_input, options, config) if denied is None else None
+            arguments = _arguments(self, tool_input, call) if options.inline else {}
+            denied = await denial(call, "invalid" if arguments is None else "inline" if options.inline else "step")
+            if denied is not None:
+                return denied, None
+            draw = functools.partial(argument_defaults, call.name, arguments or {}, call.arguments)
+            with pending_defaults(
+                dict(await once(config, "defaults", identity, lambda _: draw())) if arguments else {}
+            ):
+                return None, await _call(call, execute, tool_input, options, config)
 
         answer = await once(config, "approval", identity, lambda _: approve(call, timeout)) if needs_approval else None
         if answer is None or answer.approved:
@@ -229,15 +255,21 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
             return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
         return outcome if options.inline else _load(deepcopy(outcome))
 
-    return _extended(inner, "tool", run, ainvoke, arun)
+    def _to_args_and_kwargs(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
+        positional, named = base._to_args_and_kwargs(self, *args, **kwargs)
+        complete_arguments(named)
+        return positional, named
+
+    return _extended(inner, "tool", run, ainvoke, arun, _to_args_and_kwargs)
 
 
-def _inline_start(tool: BaseTool, input: Any, call: ToolCall) -> str:
+def _arguments(tool: BaseTool, input: Any, call: ToolCall) -> dict[str, Any] | None:
+    """Returns the validated arguments that are not injected, or None if they are invalid."""
     try:
-        tool._parse_input(dict(input) if isinstance(input, dict) else input, call.call_id or None)
+        valid = tool._parse_input(dict(input) if isinstance(input, dict) else input, call.call_id or None)
     except ValueError:
-        return "invalid"
-    return "inline"
+        return None
+    return tool._filter_injected_args(valid) if isinstance(valid, dict) and isinstance(input, dict) else {}
 
 
 async def _call(call: ToolCall, execute: Callable[..., Any], input: Any, options: Options, config: Any) -> Any:

@@ -13,12 +13,12 @@ from typing import Any, TypeVar, overload
 
 import agents
 from agents import Agent, FunctionTool, Model, ModelResponse, RunResult, Usage
-from agents.function_schema import function_schema
+from agents.function_schema import FuncSchema, function_schema
 from agents.mcp import MCPServer
 from agents.models.chatcmpl_stream_handler import ChatCmplStreamHandler
 from agents.models.fake_id import FAKE_RESPONSES_ID
 from agents.run import AgentRunner
-from agents.run_internal import tool_execution
+from agents.run_internal import tool_execution, turn_resolution
 from agents.tool import (
     _FailureHandlingFunctionToolInvoker,
     _FunctionToolInvocationResult,
@@ -44,6 +44,7 @@ from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, record, refuse, request_model
 from .agents._context import own_context
 from .agents._decisions import needs_same_approvals
+from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults, with_defaults
 from .agents._replay import count, digest
 from .agents._retries import check_finish, for_model, unfinished
 from .errors import FlotillaError, InvalidInput, WorkflowCodeError
@@ -82,7 +83,7 @@ async def _run_with_approvals(
     context = options.get("context")
 
     async def ask(item: agents.ToolApprovalItem) -> None:
-        name, arguments = item.name or "tool", _parsed(item.arguments or "{}")
+        name, arguments = item.name or "tool", parsed(item.arguments or "{}")
         if answer := await approve(ToolCall(item.call_id or "", name, arguments), timeout, context):
             input.approve(item)
         else:
@@ -152,11 +153,18 @@ def _check_tool(given: agents.Tool) -> None:
         refuse(f"every replay would repeat the calls of a {type(given).__name__}; use a function tool instead")
 
 
-def _parsed(arguments: str) -> object:
-    try:
-        return json.loads(arguments, parse_constant=str)
-    except ValueError:
-        return arguments
+_finish = turn_resolution.execute_final_output
+
+
+async def _finish_with_defaults(*, final_output: Any, new_response: Any, **others: Any) -> Any:
+    # With a call in the response, the output is a tool's result.
+    if in_workflow() and all(each.type != "function_call" for each in new_response.output):
+        texts = [text for each in new_response.output if (text := agents.ItemHelpers.extract_last_text(each))]
+        final_output = await with_defaults(final_output, texts[-1] if texts else "")
+    return await _finish(final_output=final_output, new_response=new_response, **others)
+
+
+vars(turn_resolution)["execute_final_output"] = _finish_with_defaults
 
 
 # Models
@@ -211,7 +219,7 @@ def _identity(items: list[dict[str, Any]]) -> str:
 
 def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
     calls = [each for each in recorded["output"] if each.get("type") == "function_call"]
-    return [ToolCall(each["call_id"], each["name"], _parsed(each.get("arguments") or "{}")) for each in calls]
+    return [ToolCall(each["call_id"], each["name"], parsed(each.get("arguments") or "{}")) for each in calls]
 
 
 class _Model(Model):
@@ -325,7 +333,7 @@ def tool(inner: Any = None, /, *, retry: Retry | None = None, at_most_once: bool
 async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[Any], arguments: str) -> Any:
     """Delegates and the tools of MCP servers pass here too, before a tool's timeout starts."""
     if in_workflow():
-        call = ToolCall(context.tool_call_id, function_tool.name, _parsed(arguments or "{}"))
+        call = ToolCall(context.tool_call_id, function_tool.name, parsed(arguments or "{}"))
         if isinstance(invoker := function_tool.on_invoke_tool, _Invoker):
             start = invoker.start_for(call.arguments)
         else:
@@ -336,6 +344,15 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
 
 
 vars(tool_execution)["_invoke_function_tool_with_metadata"] = _invoke_checked
+_to_call_args = FuncSchema.to_call_args
+
+
+def _to_completed_call_args(self: FuncSchema, data: Any) -> Any:
+    complete_arguments(vars(data))
+    return _to_call_args(self, data)
+
+
+FuncSchema.to_call_args = _to_completed_call_args  # type: ignore[method-assign]
 
 
 class _Invoker(_FailureHandlingFunctionToolInvoker):
@@ -352,12 +369,13 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         """Returns the decision for a call. A step records its own validation."""
         if not self._options.inline:
             return "step"
+        return "invalid" if self._validated(arguments) is None else "inline"
+
+    def _validated(self, arguments: object) -> dict[str, Any] | None:
         try:
-            if self._parameters is not None:
-                self._parameters.model_validate(arguments)
+            return {} if self._parameters is None else vars(self._parameters.model_validate(arguments))
         except ValueError:
-            return "invalid"
-        return "inline"
+            return None
 
     @functools.cached_property
     def _parameters(self) -> Any:
@@ -387,10 +405,12 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
             return text
 
     async def _call(self, ctx: ToolContext[Any], input: str) -> Any:
-        call = ToolCall(ctx.tool_call_id, self._inner.name, _parsed(input))
+        call = ToolCall(ctx.tool_call_id, self._inner.name, parsed(input))
         if self._options.inline:
             body = functools.partial(self._invoke_tool_impl, ctx, input)
-            return await call_tool(call, body, self._options, lambda result: (result, False))
+            given = parsed(input or "{}")
+            with pending_defaults(await argument_defaults(call.name, self._validated(given) or {}, given)):
+                return await call_tool(call, body, self._options, lambda result: (result, False))
 
         async def invoke() -> dict[str, Any]:
             own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)

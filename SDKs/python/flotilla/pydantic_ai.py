@@ -41,6 +41,7 @@ from .agents._approvals import approve, denial
 from .agents._calls import Body, Options, call_tool, record, refuse, request_model
 from .agents._context import own_context
 from .agents._decisions import decisions
+from .agents._outputs import argument_defaults, restored, with_defaults
 from .agents._replay import digest, stable_id
 from .agents._retries import check_finish, for_model, unfinished
 from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
@@ -119,14 +120,16 @@ _call_function = FunctionToolset.call_tool
 
 async def _call_inline(self: Any, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: Any) -> Any:
     """A capability's hooks come before the toolsets that may still stop a call."""
-    execute = functools.partial(_call_function, self, name, tool_args, ctx, tool)
     if not in_workflow():
-        return await execute()
+        return await _call_function(self, name, tool_args, ctx, tool)
     if tool.tool_def.timeout is not None or self.timeout is not None:
         refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
+    call = await _admitted(name, ctx, "inline")
+    defaults = await argument_defaults(name, tool_args, call.arguments or {})
+    arguments = {key: restored(item, defaults[key]) for key, item in tool_args.items()}
     return await call_tool(
-        await _admitted(name, ctx, "inline"),
-        execute,
+        call,
+        lambda: _call_function(self, name, arguments, ctx, tool),
         Options(inline=True),
         lambda result: (getattr(result, "return_value", result), False),
         waits=(ApprovalRequired, CallDeferred),
@@ -246,6 +249,14 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             return await handler()
         with _utils.disable_threads(), _utils.override_now_utc(_clock), durable.replay_scope(is_replaying=is_replaying):
             return await super().wrap_run(ctx, handler=handler)
+
+    async def wrap_output_validate(
+        self, ctx: RunContext[Any], *, output_context: Any, output: Any, handler: Any
+    ) -> Any:
+        value = await handler(output)
+        if not in_workflow() or ctx.partial_output:
+            return value
+        return await with_defaults(value, _utils.strip_markdown_fences(output) if isinstance(output, str) else output)
 
     # Tools
 

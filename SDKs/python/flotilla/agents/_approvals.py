@@ -1,11 +1,12 @@
 """Approvals of tool calls. Each is an awakeable, whose token a checkpoint keeps under a plain ID."""
 
+import asyncio
 from collections.abc import Coroutine
 from typing import Any, overload
 
 from .._blocking import BlockingRun
 from .._encoding import Duration, seconds
-from .._execution import required
+from .._execution import required, running
 from .._messages import awakeable
 from .._records import checkpoint, uuid
 from .._runs import Run
@@ -63,6 +64,10 @@ async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | N
         outcome = ApprovalAnswer(id, False, error.failure.message if error.failure else _DENIED)
     except TimedOut:
         outcome = ApprovalAnswer(id, False, "The tool call was not approved in time.")
+    except asyncio.CancelledError:
+        if (execution := running()) and not execution.is_over:
+            await events.emit(ApprovalAnswer(id, False, "The request was withdrawn."))
+        raise
     await events.emit(outcome)
     return outcome
 

@@ -16,7 +16,7 @@ from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool
 from ._context import Changes, lock_of, lost
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
-from ._events import ToolCall, ToolResult, events
+from ._events import ToolCall, ToolResult, events, well_formed
 from ._replay import digest
 from ._retries import retry_after
 
@@ -89,7 +89,7 @@ async def request_model(
 
     async def request() -> Any:
         # The ID keeps apart the decisions about equal calls, such as those of a request that a fork repeats.
-        return {"response": await body(), "id": secrets.token_hex(4)}
+        return {"response": well_formed(await body()), "id": secrets.token_hex(4)}
 
     proceed()
     await decisions().move_on(answered)

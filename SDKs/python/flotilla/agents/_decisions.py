@@ -126,9 +126,7 @@ class Decisions:
         async with self._lock:
             recorded: list[Any] = self._granted[key].pop(0) if wanted != "ask" and self._granted.get(key) else []
             while not recorded:
-                self._counts[key] += 1
-                own = encode([wanted, detail])
-                recorded = parse(await execution._fix_defaults(f"call:{key}", self._counts[key] - 1, own))
+                recorded = await self._next(key, [wanted, detail])
                 if recorded[0] == "failed" != wanted:
                     if recorded[1] is None or execution.time() <= recorded[1]:
                         execution.doubt(_difference(entry.call, "failed", wanted))
@@ -136,6 +134,18 @@ class Decisions:
         entry.decisions[place] = recorded[0]
         execution.branch().raise_owed()
         return recorded
+
+    async def fixed(self, key: str, own: object) -> Any:
+        """Returns the JSON that the first execution had at this use of a key."""
+        async with self._lock:
+            recorded = await self._next(key, own)
+        required("an agent").branch().raise_owed()
+        return recorded
+
+    async def _next(self, key: str, own: object) -> Any:
+        self._counts[key] += 1
+        # A fork drops the records with this prefix that follow its step.
+        return parse(await required("an agent")._fix_defaults(f"call:{key}", self._counts[key] - 1, encode(own)))
 
 
 def _difference(call: ToolCall, recorded: str, wanted: str) -> str:

@@ -76,6 +76,15 @@ Event = Text | ToolCall | ToolResult | ApprovalRequest | ApprovalAnswer
 events: Stream[Event] = Stream("agent", Event)
 
 
+def well_formed(plain: Any) -> Any:
+    """Joins the surrogates in JSON, since some servers split an emoji across chunks. A lone one becomes U+FFFD."""
+    if isinstance(plain, str):
+        return plain if plain.isascii() else plain.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
+    if isinstance(plain, dict):
+        return {well_formed(key): well_formed(item) for key, item in plain.items()}
+    return [*map(well_formed, plain)] if isinstance(plain, list) else plain
+
+
 @contextlib.asynccontextmanager
 async def text_writer() -> AsyncIterator[Callable[[str], None]]:
     """In a step: yields a function that takes tokens. It emits the first at once, and then ten batches a second."""
@@ -93,6 +102,9 @@ async def text_writer() -> AsyncIterator[Callable[[str], None]]:
             has_news.clear()
             text = "".join(pending)
             pending.clear()
+            if "\ud800" <= text[-1:] <= "\udbff" and not is_closed.is_set():
+                text, pending[:] = text[:-1], text[-1]
+            text = well_formed(text)
             for start in range(0, len(text), _BATCH_MAX):
                 await events.emit(Text(text[start : start + _BATCH_MAX]))
             with contextlib.suppress(TimeoutError):

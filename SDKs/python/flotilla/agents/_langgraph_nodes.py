@@ -135,7 +135,7 @@ async def once(
         result = await start(_noting_counters(config, drawn))
         for each in failed:
             each.is_handled = not each.task.cancelled()
-        if kind != "model":
+        if kind not in ("model", "defaults"):
             node.unused.clear()
         return result
 

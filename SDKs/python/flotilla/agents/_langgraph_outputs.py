@@ -1,0 +1,67 @@
+"""Keeps the defaults of the structured outputs that LangChain parses in workflow code."""
+
+import functools
+import importlib.util
+from typing import Any
+
+from langchain_core.messages import AIMessage
+from langchain_core.output_parsers import BaseGenerationOutputParser, BaseOutputParser
+from langchain_core.runnables.config import ensure_config
+
+from .._execution import in_workflow
+from ._langgraph_nodes import once
+from ._outputs import defaults_of, parsed, restored
+from ._replay import digest
+
+
+async def with_defaults(value: Any, source: Any) -> Any:
+    """Returns what was parsed from a message or a text. It stays the same when its node runs again."""
+    if isinstance(value, str | None):
+        return value
+    if calls := [each["args"] for each in getattr(source, "tool_calls", ())]:
+        named = (each["args"] for each in source.tool_calls if each["name"] == type(value).__name__)
+        given = calls if isinstance(value, list) else next(named, calls[0])
+    else:
+        given = parsed(str(getattr(source, "text", source)))
+    return restored(value, await once(ensure_config(), "defaults", digest(given), lambda _: defaults_of(value, given)))
+
+
+def _parser(method: Any) -> Any:
+    @functools.wraps(method)
+    async def ainvoke(self: object, input: object, *args: Any, **kwargs: Any) -> Any:
+        value = await method(self, input, *args, **kwargs)
+        return await with_defaults(value, input) if in_workflow() else value
+
+    return ainvoke
+
+
+def _model_node(function: Any) -> Any:
+    @functools.wraps(function)
+    async def node(*args: Any, **kwargs: Any) -> Any:
+        commands = await function(*args, **kwargs)
+        if in_workflow() and (value := (update := commands[0].update).get("structured_response")) is not None:
+            answers = [each for each in update["messages"] if isinstance(each, AIMessage)]
+            before = str(value)
+            update["structured_response"] = value = await with_defaults(value, answers[-1] if answers else "")
+            # The next request holds this message.
+            for each in update["messages"]:
+                if each.content == f"Returning structured response: {before}":
+                    each.content = f"Returning structured response: {value}"
+        return commands
+
+    return node
+
+
+def install() -> None:
+    """Sets the hooks."""
+    for kind in BaseOutputParser, BaseGenerationOutputParser:
+        kind.ainvoke = _parser(kind.ainvoke)  # type: ignore[method-assign]
+    if importlib.util.find_spec("langchain"):
+        factory = vars(importlib.import_module("langchain.agents.factory"))
+        plain = factory["RunnableCallable"]
+
+        def runnable(func: Any, afunc: Any = None, **options: Any) -> Any:
+            is_model = getattr(afunc, "__name__", None) == "amodel_node"
+            return plain(func, _model_node(afunc) if is_model else afunc, **options)
+
+        factory["RunnableCallable"] = runnable
