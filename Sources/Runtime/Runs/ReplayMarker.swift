@@ -171,6 +171,9 @@ extension StepKey {
         label.map { StepKey("\(fixedPrefix)/\($0.name)", $0.occurrence) } ?? StepKey(fixedPrefix, 0)
     }
 
+    /// Whether this fixed value says what an agent did with a model's response. A fork may decide otherwise.
+    var isAgentDecision: Bool { name.text.utf8.starts(with: "\(Self.fixedPrefix)/call:".utf8) }
+
     /// Hands a checkpoint key or a stream from the function to its steps, or back. See `CheckpointWriter`.
     package static func writer(of name: ByteText, _ number: UInt64) -> StepKey {
         StepKey(InnerKey.text("writer/\(name)"), number)

@@ -8,7 +8,7 @@ extension Run {
     /// Keeps what a replay needs to match the inherited records in the same way.
     mutating func inheritReplayState(of source: Run, before moment: Int64) {
         source.steps.visit { key, step in
-            guard key.isReplayState else { return }
+            guard key.isReplayState, step.recordedAt < moment || !key.isAgentDecision else { return }
             switch ReplayMarker(key)?.kind {
             case .inDoubt?, .awaited?, .skipped?, .stale?, .tolerated?, .idle?, .received?, .batch?, .shielded?,
                 .queued?,
