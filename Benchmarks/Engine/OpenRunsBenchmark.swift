@@ -35,7 +35,7 @@ enum OpenRunsBenchmark {
 private struct OpenRuns {
     let load: EngineLoad
     let count: Int
-    /// When all runs are due. It leaves time for a fill at 2,500 starts a second and for the other measurements.
+    /// When all runs are due. It leaves time for a fill at 1,200 starts a second and for the other measurements.
     private let due: ContinuousClock.Instant
 
     private var cluster: Cluster { load.cluster }
@@ -43,7 +43,7 @@ private struct OpenRuns {
 
     init(load: EngineLoad, count: Int) {
         (self.load, self.count) = (load, count)
-        due = .now + .seconds(60 + count / 2_500)
+        due = .now + .seconds(60 + count / 1_200)
     }
 
     func measure() async throws {

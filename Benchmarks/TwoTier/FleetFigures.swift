@@ -11,17 +11,17 @@ struct FleetFigures: Codable, Sendable {
         case twoTier = "two tiers"
     }
 
-    var messagesPerCheckpoint = 0.0
+    var messagesPerStep = 0.0
     var messagesPerWorkflow = 0.0
     var requestsPerWorkflow = 0.0
     var heartbeatsPerNode = 0.0
     var framesPerWorkflow = 0.0
-    var checkpointsPerSecond = 0.0
+    var stepsPerSecond = 0.0
     var sustainedPerSecond = 0.0
     var sustainedP50 = 0.0
     var sustainedP99 = 0.0
-    var checkpointP50 = 0.0
-    var checkpointP99 = 0.0
+    var stepP50 = 0.0
+    var stepP99 = 0.0
     var managementP50 = 0.0
     var managementP99 = 0.0
     var startP50 = 0.0
@@ -31,7 +31,7 @@ struct FleetFigures: Codable, Sendable {
 
     /// How many idle clusters are added to see what they take.
     private static let addedClusters = 20
-    /// Checkpoints that are recorded one after the other, with nothing else going on.
+    /// Steps that are recorded one after the other, with nothing else going on.
     private static let aloneCount = 200
     private static let managementCount = 100
     /// Until what a load left in memory has gone, and new groups are quiet.
@@ -48,7 +48,7 @@ struct FleetFigures: Codable, Sendable {
         let recording = Workflow<Int, Int>("recording", version: 1) { count, context in
             for number in 0..<count {
                 let start = ContinuousClock.now
-                try await context.checkpoint("progress", number)
+                _ = try await context.step("progress") { [number] _ in number }
                 let taken = (ContinuousClock.now - start).milliseconds
                 latencies.withLock { $0.append(taken) }
             }
@@ -74,7 +74,7 @@ struct FleetFigures: Codable, Sendable {
                 var figures = FleetFigures()
                 let resident = ProcessUsage.current().residentKilobytes - before.residentKilobytes
                 figures.mebibytesPerNode = Double(resident) / 1_024 / Double(count)
-                progress.update("\(count) nodes: one checkpoint after the other")
+                progress.update("\(count) nodes: one step after the other")
                 try await figures.measureAlone(fleet, recording, latencies)
                 progress.update("\(count) nodes: under load")
                 try await figures.measureLoad(fleet, recording, load, latencies)
@@ -133,7 +133,7 @@ struct FleetFigures: Codable, Sendable {
         // What the fleet says without them in the same time.
         try await Task.sleep(for: duration)
         let idle = try await FleetCounters.sum(fleet) - before - busy
-        messagesPerCheckpoint = max(0, busy.messages - idle.messages) / Double(Self.aloneCount)
+        messagesPerStep = max(0, busy.messages - idle.messages) / Double(Self.aloneCount)
     }
 
     private mutating func measureLoad(
@@ -148,7 +148,7 @@ struct FleetFigures: Codable, Sendable {
                 let node = fleet.nodes[number % fleet.nodes.count]
                 group.addTask {
                     let start = ContinuousClock.now
-                    let run = try await node.start(workflow, id: "load-\(number)", input: load.checkpoints)
+                    let run = try await node.start(workflow, id: "load-\(number)", input: load.steps)
                     let taken = (ContinuousClock.now - start).milliseconds
                     _ = try await run.result()
                     return taken
@@ -166,9 +166,9 @@ struct FleetFigures: Codable, Sendable {
         requestsPerWorkflow = counted.requests / workflows
         framesPerWorkflow = counted.frames / workflows
         heartbeatsPerNode = counted.heartbeats / seconds / Double(fleet.nodes.count)
-        checkpointsPerSecond = workflows * Double(load.checkpoints) / seconds
-        checkpointP50 = Statistics.percentile(50, of: taken) ?? 0
-        checkpointP99 = Statistics.percentile(99, of: taken) ?? 0
+        stepsPerSecond = workflows * Double(load.steps) / seconds
+        stepP50 = Statistics.percentile(50, of: taken) ?? 0
+        stepP99 = Statistics.percentile(99, of: taken) ?? 0
         startP50 = Statistics.median(starts) ?? 0
     }
 

@@ -23,12 +23,12 @@ enum FleetProcess {
         guard let nodes = try options.number("nodes", in: 3...200),
             let mode = options.string("mode").flatMap(FleetFigures.Mode.init(rawValue:)),
             let workflows = try options.number("workflows", in: 1...10_000),
-            let checkpoints = try options.number("checkpoints", in: 1...10_000),
+            let steps = try options.number("checkpoints", in: 1...10_000),
             let sustained = try options.number("sustained", in: 1...10_000),
             let path = options.string("figures")
         else { throw options.fail("all options have to be given") }
         let load = FleetLoadPlan(
-            workflows: workflows, checkpoints: checkpoints, sustainedWorkflows: sustained)
+            workflows: workflows, steps: steps, sustainedWorkflows: sustained)
         let figures = try await FleetFigures.take(nodes, mode, load, progress: Progress())
         try JSONEncoder().encode(figures).write(to: URL(filePath: path))
     }
@@ -42,7 +42,7 @@ enum FleetProcess {
                 arguments: [
                     "two-tier-fleet", "--nodes", "\(nodes)", "--mode", mode.rawValue, "--workflows",
                     "\(load.workflows)",
-                    "--checkpoints", "\(load.checkpoints)", "--sustained", "\(load.sustainedWorkflows)", "--figures",
+                    "--checkpoints", "\(load.steps)", "--sustained", "\(load.sustainedWorkflows)", "--figures",
                     figures,
                 ], environment: ["TMPDIR": directory], log: "\(directory)/log")
             let end = await child.wait(limit: timeLimit)

@@ -4,7 +4,7 @@ import FlotillaIO
 import FlotillaRaft
 import Glibc
 
-/// `flotilla-bench two-tier`: what a checkpoint costs a fleet, in one cluster of all nodes and in two tiers.
+/// `flotilla-bench two-tier`: what a step costs a fleet, in one cluster of all nodes and in two tiers.
 enum TwoTierBenchmark {
     static let command = CommandDescription(
         "flotilla-bench two-tier",
@@ -12,7 +12,7 @@ enum TwoTierBenchmark {
         options: [
             .value("nodes", "N,N,...", "how many nodes (default: 10,20,50,100)"),
             .value("workflows", "N", "how many workflows at a time under load (default: 100)"),
-            .value("checkpoints", "N", "how many each of them records (default: 10)"),
+            .value("checkpoints", "N", "how many steps each of them records (default: 10)"),
             .value("sustained", "N", "how many record all the time while the rate is taken (default: 200)"),
             .value("runs", "N", "how often, each time with a new fleet (default: 3)"),
             reportOption,
@@ -21,15 +21,15 @@ enum TwoTierBenchmark {
     static func run(_ options: ParsedOptions) async throws {
         let counts = try options.numbers("nodes", in: 3...200) ?? [10, 20, 50, 100]
         let workflows = try options.number("workflows", in: 1...10_000) ?? 100
-        let checkpoints = try options.number("checkpoints", in: 1...10_000) ?? 10
+        let steps = try options.number("checkpoints", in: 1...10_000) ?? 10
         let sustained = try options.number("sustained", in: 1...10_000) ?? 200
         let runs = try options.number("runs", in: 1...100) ?? 3
         let load = FleetLoadPlan(
-            workflows: workflows, checkpoints: checkpoints, sustainedWorkflows: sustained)
+            workflows: workflows, steps: steps, sustainedWorkflows: sustained)
         try await withReport(
             "two-tier", options,
             parameters: [
-                "workflows at a time": "\(workflows)", "checkpoints of each": "\(checkpoints)",
+                "workflows at a time": "\(workflows)", "steps of each": "\(steps)",
                 "workflows at a time, sustained": "\(sustained)",
             ],
             conditions: [
@@ -55,17 +55,17 @@ enum TwoTierBenchmark {
     }
 
     private static let figures: [(name: String, isBetterHigher: Bool, value: @Sendable (FleetFigures) -> Double?)] = [
-        ("group messages per checkpoint, one at a time", false, { $0.messagesPerCheckpoint }),
+        ("group messages per step, one at a time", false, { $0.messagesPerStep }),
         ("group messages per workflow with its reports, under load", false, { $0.messagesPerWorkflow }),
         ("requests between nodes per workflow, under load", false, { $0.requestsPerWorkflow }),
         ("heartbeats per second and node, under load", false, { $0.heartbeatsPerNode }),
         ("frames per workflow, all of it", false, { $0.framesPerWorkflow }),
-        ("checkpoints/s of short workflows, starts and ends included", true, { $0.checkpointsPerSecond }),
-        ("their checkpoint p50, ms", false, { $0.checkpointP50 }),
-        ("their checkpoint p99, ms", false, { $0.checkpointP99 }),
-        ("checkpoints/s, sustained", true, { $0.sustainedPerSecond }),
-        ("checkpoint p50, sustained, ms", false, { $0.sustainedP50 }),
-        ("checkpoint p99, sustained, ms", false, { $0.sustainedP99 }),
+        ("steps/s of short workflows, starts and ends included", true, { $0.stepsPerSecond }),
+        ("their step p50, ms", false, { $0.stepP50 }),
+        ("their step p99, ms", false, { $0.stepP99 }),
+        ("steps/s, sustained", true, { $0.sustainedPerSecond }),
+        ("step p50, sustained, ms", false, { $0.sustainedP50 }),
+        ("step p99, sustained, ms", false, { $0.sustainedP99 }),
         ("management commit p50, ms", false, { $0.managementP50 }),
         ("management commit p99, ms", false, { $0.managementP99 }),
         ("start of a workflow p50, ms", false, { $0.startP50 }),
@@ -77,6 +77,6 @@ enum TwoTierBenchmark {
 /// What a fleet is loaded with.
 struct FleetLoadPlan: Sendable {
     var workflows: Int
-    var checkpoints: Int
+    var steps: Int
     var sustainedWorkflows: Int
 }

@@ -7,7 +7,7 @@ import Testing
 @testable import FlotillaWorkflows
 @testable import RuntimeTestSupport
 
-/// What a checkpoint costs a fleet in messages of groups between nodes. `flotilla-bench two-tier` measures the same over
+/// What a checkpoint costs a fleet in messages of groups between nodes. `flotilla-bench two-tier` measures steps over
 /// sockets, with all that is said besides, and with 100 nodes.
 @Suite("Messages per checkpoint", .timeLimit(.minutes(10)))
 struct MessageCountTests {
