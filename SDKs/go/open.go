@@ -185,6 +185,12 @@ func init() {
 		return open(ctx, config.(Config), hello, definitions.([]Definition))
 	}
 	hook.DescribeError = func(err error) []byte { return report(err, false).bytes() }
+	hook.Source = func(definition any) string {
+		if workflow, ok := definition.(interface{ source() string }); ok {
+			return workflow.source()
+		}
+		return ""
+	}
 	hook.NoteFailedRun = func(replayer any, runID, failureType, message string) {
 		replayer.(*Client).session.failedRuns.Store(runID, Failure{Type: failureType, Message: message})
 	}

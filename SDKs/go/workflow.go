@@ -1,7 +1,9 @@
 package flotilla
 
 import (
+	"fmt"
 	"reflect"
+	"runtime"
 
 	"flotilla.example/flotilla/internal/wire"
 )
@@ -102,6 +104,15 @@ func (wf *Workflow[I, O]) Pinned() *Workflow[I, O] {
 	pinned := *wf
 	pinned.isPinned = true
 	return &pinned
+}
+
+func (wf *Workflow[I, O]) source() string {
+	if wf.code == nil {
+		return ""
+	}
+	entry := reflect.ValueOf(wf.code).Pointer()
+	file, line := runtime.FuncForPC(entry).FileLine(entry)
+	return fmt.Sprint(file, ":", line)
 }
 
 func (wf *Workflow[I, O]) addTo(c *catalog) error {

@@ -140,20 +140,33 @@ func (s *Simulation) Stop(node int) {
 // Restart starts a node that is down. To simulate a deployment, name some of the simulation's workflows.
 func (s *Simulation) Restart(node int, workflows ...flotilla.Definition) {
 	s.t.Helper()
-	s.perform("restart", object{"node": node, "workflows": types(workflows)}, nil)
+	s.perform("restart", object{"node": node, "workflows": s.types(workflows)}, nil)
 }
 
 // AddNode adds a node with the named workflows, or with all of them, and returns its number.
 func (s *Simulation) AddNode(workflows ...flotilla.Definition) int {
 	s.t.Helper()
 	var added struct{ Node int }
-	s.perform("addNode", object{"workflows": types(workflows)}, &added)
+	s.perform("addNode", object{"workflows": s.types(workflows)}, &added)
 	return added.Node
 }
 
-func types(definitions []flotilla.Definition) (list []object) {
+func (s *Simulation) types(definitions []flotilla.Definition) (list []object) {
+	s.t.Helper()
 	_, definitions = withInterceptors(flotilla.Config{}, definitions)
 	for _, definition := range definitions {
+		for _, own := range s.definitions {
+			given, known := hook.Source(definition), hook.Source(own)
+			if given == "" || known == "" || own == definition || own.Name() != definition.Name() || own.Version() != definition.Version() {
+				continue
+			}
+			report := s.t.Error
+			if given == known {
+				// A factory may have made the same workflow twice.
+				report = s.t.Log
+			}
+			report("a simulation cannot swap the code of '" + own.Name() + "'; test a change with Replay")
+		}
 		list = append(list, object{"name": definition.Name(), "version": definition.Version()})
 	}
 	return list

@@ -195,3 +195,14 @@ func TestTheFinalReplayAcceptsRunsInEveryState(t *testing.T) {
 	must(t, err)
 	must(t, sim.ReplayAll())
 }
+
+func TestARestartWithOtherCodeForAVersionFailsTheTest(t *testing.T) {
+	r := recorder{TB: t}
+	sim := flotillatest.New(&r, flotillatest.Options{}, monthly(1, "bill", nil))
+	sim.AddNode(monthly(1, "bill", nil))
+	sim.Stop(1)
+	sim.Restart(1, flotilla.NewWorkflow("monthly", 1, func(*flotilla.Context, int) (int, error) { return 0, nil }))
+	if strings.Count(r.failures, "cannot swap") != 1 {
+		t.Errorf("the kit reported %q", r.failures)
+	}
+}

@@ -119,3 +119,31 @@ async def test_a_recorded_history_rejects_changed_code(simulate: Simulate, tmp_p
     await replay([subscription], tmp_path / "history.json")
     with pytest.raises(ReplayMismatch, match="echo"):
         await replay([changed], tmp_path / "history.json")
+
+
+async def test_a_wait_for_an_undo_that_always_fails_ends_with_its_error(simulate: Simulate) -> None:
+    @flotilla.step
+    async def refund() -> None:
+        raise KeyError("a broken fake")
+
+    @flotilla.workflow
+    async def order() -> None:
+        async with flotilla.compensating() as saga:
+            saga.undo(refund)
+            raise ValueError
+
+    async with simulate([order], nodes=1) as sim:
+        with pytest.raises(flotilla.TimedOut, match=r"no progress.*'refund' has failed.*a broken fake"):
+            await (await sim.start(order)).result(timeout=60)
+
+
+async def test_a_restart_refuses_other_code_for_a_version(simulate: Simulate) -> None:
+    @flotilla.workflow(name="subscription")
+    async def changed() -> None:
+        pass
+
+    async with simulate([subscription]) as sim:
+        await sim.stop(1)
+        with pytest.raises(flotilla.InvalidInput, match="cannot swap"):
+            await sim.restart(1, definitions=[changed])
+        await sim.restart(1, definitions=[subscription])

@@ -43,6 +43,8 @@ public struct WorkflowWait: Hashable, Codable, Sendable {
     public var attempts: Int?
     /// The failure of the step's last attempt.
     public var failure: WorkflowFailure?
+    /// True for the retry of an undo step, and otherwise nil.
+    package var isUndo: Bool?
 
     package init(_ reason: Reason, _ name: String, _ occurrence: UInt64 = 0, since: Int64? = nil, until: Int64? = nil) {
         self.reason = reason
@@ -91,6 +93,7 @@ extension Run {
                 .retry, key.name.text, key.occurrence, since: attempts.failedAt, until: nextAt)
             wait.attempts = Int(attempts.effort.attempt)
             wait.failure = attempts.failure
+            if !attempts.fingerprint.isMultiple(of: 2) { wait.isUndo = true }
             waits.append(wait)
         }
         for (key, timer) in timers.sorted() where !timer.hasFired {

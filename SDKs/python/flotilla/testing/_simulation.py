@@ -1,6 +1,7 @@
 """A simulated fleet with virtual time and injected faults."""
 
 import secrets
+import warnings
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
@@ -15,13 +16,13 @@ from .._interceptors import Interceptor
 from .._session import Document, Session
 from .._steps import Step
 from .._workflows import RunInfo
-from ..errors import NotFound
+from ..errors import InvalidInput, NotFound
 from . import _state
 from ._replay import Recording, check, check_with_hash_seed
 
 
-def _named(workflows: Iterable[Definition] | None) -> list[Document] | None:
-    return None if workflows is None else [{"name": each.name, "version": each.version} for each in workflows]
+def _code(definition: Definition) -> object:
+    return getattr(getattr(definition, "function", None), "__code__", None)
 
 
 class Simulation(Client):
@@ -132,11 +133,26 @@ class Simulation(Client):
 
     async def restart(self, node: int, *, definitions: Iterable[Definition] | None = None) -> None:
         """Starts a node that is down. To simulate a deployment, give it only some of the simulation's definitions."""
-        await self._act("restart", node=node, workflows=_named(definitions))
+        await self._act("restart", node=node, workflows=self._named(definitions))
 
     async def add_node(self, *, definitions: Iterable[Definition] | None = None) -> int:
         """Adds a node to the fleet, and returns its number."""
-        return int((await self._act("addNode", workflows=_named(definitions)))["node"])
+        return int((await self._act("addNode", workflows=self._named(definitions)))["node"])
+
+    def _named(self, definitions: Iterable[Definition] | None) -> list[Document] | None:
+        if definitions is None:
+            return None
+        known = {(type(each), each.name, each.version): each for each in self._definitions}
+        named = []
+        for each in definitions:
+            if (own := known.get((type(each), each.name, each.version), each)) is not each:
+                problem = f"a simulation cannot swap the code of '{each.name}'; test a change with testing.replay"
+                if _code(own) != _code(each):
+                    raise InvalidInput(problem)
+                # A factory may have made the same workflow twice.
+                warnings.warn(problem, stacklevel=3)
+            named.append({"name": each.name, "version": each.version})
+        return named
 
     async def partition(self, side: Iterable[int], other: Iterable[int]) -> None:
         """Cuts the network between two groups of nodes."""

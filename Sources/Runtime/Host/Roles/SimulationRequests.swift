@@ -20,6 +20,8 @@ struct SimulationRequests: RequestTarget {
     let cluster = Lock<SimulatedCluster?>(nil)
     private let hello: Hello
     private let skipsTime: Bool
+    /// An undo step has no limit of attempts. After so many, it is taken to fail forever.
+    private let undoAttemptsMax = Lock(100)
 
     init(_ hello: Hello, skipsTime: Bool) { (self.hello, self.skipsTime) = (hello, skipsTime) }
 
@@ -87,7 +89,11 @@ struct SimulationRequests: RequestTarget {
         var deadlines: [JSONValue?] = []
         for id in page["workflows"]?.elements.compactMap({ $0["id"]?.text }) ?? [] {
             let run = try await get("/v1/workflows/" + PercentEncoding.encode(id))
-            deadlines += [run?["timeoutAt"]] + (run?["waits"]?.elements ?? []).map { $0["until"] }
+            var waits = run?["waits"]?.elements ?? []
+            if waits.contains(where: { $0["attempts"] != nil }), await hasStuckUndo(id) {
+                waits.removeAll { $0["attempts"] != nil }
+            }
+            deadlines += [run?["timeoutAt"]] + waits.map { $0["until"] }
             // The reason of a delayed run ends with the time.
             deadlines.append(run?["queue"]?["reason"]?.text?.split(separator: " ").last.map { .string(String($0)) })
         }
@@ -98,6 +104,11 @@ struct SimulationRequests: RequestTarget {
         // A running step may be about to cancel that deadline.
         if gap > Self.round, !hello.link.activity.isWorking { try await skip(gap) }
         return true
+    }
+
+    private func hasStuckUndo(_ id: String) async -> Bool {
+        let (waits, limit) = ((try? await node.describe(id).waits) ?? [], undoAttemptsMax.withLock { $0 })
+        return waits.contains { $0.isUndo == true && ($0.attempts ?? 0) >= limit }
     }
 
     private func skip(_ duration: Duration) async throws {
@@ -132,8 +143,10 @@ struct SimulationRequests: RequestTarget {
         case "failStep":
             let name = try options.required("step", options.text)
             let error = options["error"] ?? ["type": "InjectedFailure", "message": .string("step '\(name)' fails")]
+            let times = try options.whole("times", in: 1...Int.max) ?? 1
+            undoAttemptsMax.withLock { $0 += min(times, Int.max - $0) }
             simulation.failStep(
-                name, of: try options.text("workflowId"), times: try options.whole("times", in: 1...Int.max) ?? 1,
+                name, of: try options.text("workflowId"), times: times,
                 afterItsEffect: try options.flag("afterEffect") ?? false,
                 throwing: ErrorJSON.error(error.canonicalBytes))
         case "state":
