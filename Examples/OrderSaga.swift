@@ -29,11 +29,12 @@ struct OrderSaga: Example {
     var workflow: Workflow<Order, String> {
         Workflow("order_saga", version: 1) { [shop] (order: Order, context: WorkflowContext) async throws -> String in
             try await context.compensating { scope in
-                try await context.step("reserve") { await shop.act("reserve \(order.item)", key: $0.idempotencyKey) }
+                // Each undo comes first, because a step can fail after its effect.
                 scope.undo("release") { await shop.act("release \(order.item)", key: $0.idempotencyKey) }
+                try await context.step("reserve") { await shop.act("reserve \(order.item)", key: $0.idempotencyKey) }
 
-                try await context.step("charge") { await shop.act("charge \(order.cents)", key: $0.idempotencyKey) }
                 scope.undo("refund") { await shop.act("refund \(order.cents)", key: $0.idempotencyKey) }
+                try await context.step("charge") { await shop.act("charge \(order.cents)", key: $0.idempotencyKey) }
 
                 return try await context.step("pack", retry: RetryPolicy(attempts: 3) { !($0 is OutOfStock) }) { step in
                     if order.item == "unicorn" { throw OutOfStock() }

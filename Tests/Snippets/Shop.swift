@@ -16,7 +16,7 @@ struct Request { var headers: [String: String] }
 
 protocol Partner: Sendable {
     func charge(_ order: Order, key: String) async throws -> Charge
-    func refund(_ charge: Charge, key: String) async throws
+    func refund(_ order: Order, key: String) async throws
     func send(_ order: Order, _ charge: Charge) async throws
     func ship(_ order: Order, key: String) async throws
     func pay(_ person: String, _ amount: Int, key: String) async throws

@@ -23,10 +23,11 @@ public final class OrderSaga {
 
     static String fulfill(Order order, WorkflowContext w) {
         return w.compensating(saga -> {
-            w.step("reserve", step -> shop("reserve " + order.item(), step));
+            // Each undo comes first, because a step can fail after its effect.
             saga.undo("release", step -> shop("release " + order.item(), step));
-            w.step("charge", step -> shop("charge " + order.cents(), step));
+            w.step("reserve", step -> shop("reserve " + order.item(), step));
             saga.undo("refund", step -> shop("refund " + order.cents(), step));
+            w.step("charge", step -> shop("charge " + order.cents(), step));
 
             Retry retry = Retry.attempts(3).retryIf(error -> !(error instanceof NoSuchElementException));
             return w.step("pack", String.class, retry, step -> {

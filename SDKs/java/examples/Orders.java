@@ -24,10 +24,11 @@ public final class Orders {
 
     static String checkout(Order order, WorkflowContext w) {
         return w.compensating(saga -> {
-            w.step("reserve", step -> shop("reserve " + order.item(), step));
+            // Each undo comes first, because a step can fail after its effect.
             saga.undo("release", step -> shop("release " + order.item(), step));
-            w.step("charge", Retry.attempts(5), step -> shop("charge " + order.cents(), step));
+            w.step("reserve", step -> shop("reserve " + order.item(), step));
             saga.undo("refund", step -> shop("refund " + order.cents(), step));
+            w.step("charge", Retry.attempts(5), step -> shop("charge " + order.cents(), step));
 
             w.emit("waits for approval");
             if (!w.receive(APPROVAL, Duration.ofDays(1)).orElse(false)) {

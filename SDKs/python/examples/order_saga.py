@@ -55,10 +55,11 @@ async def pack(item: str) -> str:
 @flotilla.workflow(version=1)
 async def order_saga(order: Order) -> str:
     async with flotilla.compensating() as saga:
-        await reserve(order.item)
+        # Each undo comes first, because a step can fail after its effect.
         saga.undo(release, order.item)
-        await charge(order.cents)
+        await reserve(order.item)
         saga.undo(refund, order.cents)
+        await charge(order.cents)
         return await pack(order.item)
 
 

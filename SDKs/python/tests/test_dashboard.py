@@ -176,7 +176,7 @@ def test_a_difference_is_accepted_only_after_a_confirmation(node: BlockingNode, 
     visit(page, "shipment")
     page.sees("starts step wrap#0", ".cause")
     page.click("Accept the change")
-    page.sees("Accepting the change starts the call.", "dialog")
+    page.sees("Accepting the change starts the call, which repeats its effect if it was only renamed.", "dialog")
     assert run.describe()["status"] == "paused"
     confirm(page, "Accept and resume")
     run.result(timeout=30)

@@ -28,8 +28,8 @@ async def notify(receipt: str) -> None:
 
 
 @flotilla.step
-async def refund(receipt: str) -> None:
-    await shop.refund(receipt)
+async def refund(order: str) -> None:
+    await shop.refund(order)
 
 
 @flotilla.step
@@ -176,15 +176,15 @@ async def test_a_failed_shipment_is_refunded(execute):
     async def purchase(order: str) -> None:
         # snippet: saga
         async with flotilla.compensating() as saga:
-            receipt = await charge(order)
-            saga.undo(refund, receipt)
+            saga.undo(refund, order)
+            await charge(order)
             await ship(order)
         # end snippet
 
     shop.ship.side_effect = OSError()
     with pytest.raises(flotilla.RunFailed):
         await execute(purchase, "kettle")
-    shop.refund.assert_called_once_with("receipt")
+    shop.refund.assert_called_once_with("kettle")
 
 
 async def test_a_cancelled_run_cleans_up(simulate):

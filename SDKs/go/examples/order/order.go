@@ -29,15 +29,16 @@ func NewCheckout(shop Shop, coolingOff time.Duration) *flotilla.Workflow[Order, 
 	}
 	return flotilla.NewWorkflow("checkout", 1, func(w *flotilla.Context, order Order) (string, error) {
 		return flotilla.Compensating(w, func(w *flotilla.Context, saga *flotilla.Saga) (string, error) {
+			// Each undo comes first, because a step can fail after its effect.
+			saga.Undo("release", act("release "+order.Item))
 			if err := flotilla.Do(w, "reserve", act("reserve "+order.Item)); err != nil {
 				return "", err
 			}
-			saga.Undo("release", act("release "+order.Item))
 
+			saga.Undo("refund", act("refund "+order.Item))
 			if err := flotilla.Do(w, "charge", act("charge "+order.Item), flotilla.Attempts(5)); err != nil {
 				return "", err
 			}
-			saga.Undo("refund", act("refund "+order.Item))
 
 			if err := flotilla.Sleep(w, coolingOff); err != nil {
 				return "", err

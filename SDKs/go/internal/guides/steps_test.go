@@ -142,18 +142,18 @@ func TestARefusedCardIsNotRetried(t *testing.T) {
 
 func TestAFailedShipmentIsRefunded(t *testing.T) {
 	var refunded atomic.Value
-	refund := func(receipt string) error { refunded.Store(receipt); return nil }
+	refund := func(order string) error { refunded.Store(order); return nil }
 	ship := func(string) (string, error) { return "", io.EOF }
 	_, run := start(t, "kettle", func(w *flotilla.Context, order string) (string, error) {
 		// snippet: saga
 		return flotilla.Compensating(w, func(w *flotilla.Context, saga *flotilla.Saga) (string, error) {
-			receipt, err := flotilla.Step(w, "charge", func(ctx context.Context) (string, error) {
+			if err := saga.Undo("refund", func(context.Context) error { return refund(order) }); err != nil {
+				return "", err
+			}
+			_, err := flotilla.Step(w, "charge", func(ctx context.Context) (string, error) {
 				return charge(order, flotilla.IdempotencyKey(ctx))
 			})
 			if err != nil {
-				return "", err
-			}
-			if err := saga.Undo("refund", func(context.Context) error { return refund(receipt) }); err != nil {
 				return "", err
 			}
 			return flotilla.Step(w, "ship", func(context.Context) (string, error) { return ship(order) })
@@ -162,7 +162,7 @@ func TestAFailedShipmentIsRefunded(t *testing.T) {
 	})
 	_, err := run.Result(ctx)
 	equal(t, errors.Is(err, flotilla.ErrFailed), true)
-	equal(t, refunded.Load(), "receipt")
+	equal(t, refunded.Load(), "kettle")
 }
 
 func TestACancelledRunCleansUp(t *testing.T) {

@@ -58,8 +58,7 @@ public final class CompensationScope: Sendable {
 
     /// Registers an undo step, which runs if the scope throws.
     ///
-    /// Call this method after the step that it compensates. If that step can fail and still have its effect, call it
-    /// before the step.
+    /// Call this method before the step that it compensates, unless that step cannot fail after its effect.
     /// - Parameters:
     ///   - name: the name of the undo step, which is recorded like any other step.
     ///   - retry: the undo step's retry policy. The default retries until the step succeeds.
@@ -131,8 +130,8 @@ extension WorkflowContext {
     ///
     /// ```swift
     /// try await context.compensating { scope in
-    ///     let charge = try await context.step("charge") { try await payments.charge(order, key: $0.idempotencyKey) }
-    ///     scope.undo("refund") { try await payments.refund(charge, key: $0.idempotencyKey) }
+    ///     scope.undo("refund") { try await payments.refund(order, key: $0.idempotencyKey) }
+    ///     _ = try await context.step("charge") { try await payments.charge(order, key: $0.idempotencyKey) }
     ///     try await context.step("ship") { try await warehouse.ship(order, key: $0.idempotencyKey) }
     /// }
     /// ```

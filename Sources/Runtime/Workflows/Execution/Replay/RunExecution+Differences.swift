@@ -89,7 +89,7 @@ extension RunExecution {
             throw pause(
                 "in strict mode, this code starts \(call.kind) \(call.key), which is new before the recorded "
                     + "\(later.kind) \(later.key)", remedy: "roll back, or guard the call with 'patched'",
-                accepting: "starts the call")
+                accepting: "starts the call, which repeats its effect if it was only renamed")
         }
         notes?.note(newCall: call, before: later)
         guard markAdded(call) else { return }

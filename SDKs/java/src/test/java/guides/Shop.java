@@ -71,8 +71,8 @@ abstract class Shop {
         EFFECTS.add("mail " + receipt);
     }
 
-    static void refund(String receipt) {
-        EFFECTS.add("refund " + receipt);
+    static void refund(String order) {
+        EFFECTS.add("refund " + order);
     }
 
     static void release(String order) {

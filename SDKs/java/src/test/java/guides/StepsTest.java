@@ -142,14 +142,14 @@ class StepsTest extends Shop {
         Run<String> run = start((order, w) -> {
             // snippet: saga
             return w.compensating(saga -> {
-                String receipt = w.step("charge", String.class, step -> charge(order, step.idempotencyKey()));
-                saga.undo("refund", step -> refund(receipt));
+                saga.undo("refund", step -> refund(order));
+                w.step("charge", String.class, step -> charge(order, step.idempotencyKey()));
                 return w.step("ship", String.class, step -> ship(order));
             });
             // end snippet
         });
         assertThrows(CompletionException.class, () -> run.result().join());
-        assertEquals(List.of("charge kettle", "refund receipt"), EFFECTS);
+        assertEquals(List.of("charge kettle", "refund kettle"), EFFECTS);
     }
 
     @Test
@@ -193,7 +193,7 @@ class StepsTest extends Shop {
     @Test
     void anInjectedFailureFailsTheRunAndReplays(Simulation simulation) {
         // snippet: fail
-        simulation.failStep("charge", 1, new IOException("the bank is down"));
+        simulation.failStep("charge", null, 1, true, new IOException("lost")); // any run, once, after the effect
         // end snippet
         Run<String> run = simulation.start(CHECKOUT, "order-17", "kettle").join();
         assertThrows(CompletionException.class, () -> run.result().join());
