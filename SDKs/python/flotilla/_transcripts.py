@@ -9,6 +9,9 @@ from ._codec import Codec
 from ._encoding import options
 from ._execution import required
 from ._typing import JSON, TypeForm, Value
+from .errors import ResultTooLarge
+
+_APPENDED_BYTES_MAX = 3 << 20
 
 
 class Transcript(Generic[Value]):
@@ -24,10 +27,20 @@ class Transcript(Generic[Value]):
 
     async def append(self, *items: Value) -> None:
         """Appends items. Raises `ResultTooLarge` beyond 8 MiB in a run, or 3 MiB in one execution."""
-        codec, added = self._codec, list(items)
+        await self._call("append", self._payload(list(items)))
+
+    async def _replace(self, items: list[Value]) -> None:
+        """Keeps the present items if the new ones do not encode, or exceed an execution's limit."""
+        if len(payload := self._payload(items)) > _APPENDED_BYTES_MAX:
+            raise ResultTooLarge(f"transcript '{self.name}' cannot be replaced with over 3 MiB; keep fewer items")
+        await self.clear()
+        await self._call("append", payload)
+
+    def _payload(self, added: list[Value]) -> bytes:
+        codec = self._codec
         # Without the marks, each read would record a copy of the transcript with its defaults.
         payload = _defaults.mark_unset(added, codec.check(added, is_internal=True)[0], codec.has_models)
-        await self._call("append", _field_sets.listed(added, payload, True) if codec.has_patches else payload)
+        return _field_sets.listed(added, payload, True) if codec.has_patches else payload
 
     async def read(self) -> list[Value]:
         """Returns a copy of all items. The run pauses if one does not decode."""

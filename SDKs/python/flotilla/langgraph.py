@@ -25,10 +25,10 @@ from pydantic_core import to_jsonable_python
 from ._encoding import Duration
 from ._execution import in_workflow, required
 from ._steps import Retry
-from .agents import MODEL_RETRY, ToolCall, _langgraph_hooks, _langgraph_outputs, text_writer
+from .agents import MODEL_RETRY, ApprovalAnswer, ToolCall, _langgraph_hooks, _langgraph_outputs, text_writer
 from .agents._aliases import copied, first_difference
 from .agents._approvals import approve, denial
-from .agents._calls import Options, call_tool, refuse, request_model
+from .agents._calls import Options, call_tool, check_plain_call, refuse, refuse_in_step, request_model
 from .agents._context import own_context
 from .agents._langgraph_nodes import RUNTIME, once
 from .agents._langgraph_states import StateCopies
@@ -204,19 +204,27 @@ def tool(
     return wrap if inner is None else wrap(inner)
 
 
+@dataclasses.dataclass
+class _Denied:
+    answer: ApprovalAnswer
+
+
 def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | None, inner: Any) -> Any:
     inner = inner if isinstance(inner, BaseTool) else tools.tool(inner)
-    options = options.around(getattr(inner, "coroutine", None) or getattr(inner, "func", None))
+    function = getattr(inner, "coroutine", None) or getattr(inner, "func", None)
+    options, closure = options.around(function), function if in_workflow() else None
     base = type(inner)
 
-    def check_plain_call() -> None:
+    def check_options() -> None:
+        check_plain_call(inner.name, options)
         if needs_approval:
+            refuse_in_step(f"tool '{inner.name}' cannot wait for approval")
             required(f"tool '{inner.name}', which needs approval,")
 
     def run(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
         if in_workflow():
             refuse(f"a workflow cannot wait in the invoke of tool '{self.name}'; await ainvoke")
-        check_plain_call()
+        check_options()
         return base.run(self, *args, **kwargs)
 
     async def ainvoke(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
@@ -228,7 +236,7 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
             return base.arun(self, input, *args, **kwargs | changes)
 
         if not in_workflow():
-            check_plain_call()
+            check_options()
             return await execute(tool_input)
         config = ensure_config(kwargs.get("config"))
         shown = self._filter_injected_args(tool_input) if isinstance(tool_input, dict) else tool_input
@@ -239,21 +247,22 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
             arguments = _arguments(self, tool_input, call) if options.inline else {}
             denied = await denial(call, "invalid" if arguments is None else "inline" if options.inline else "step")
             if denied is not None:
-                return denied, None
+                return _Denied(denied)
             draw = functools.partial(argument_defaults, call.name, arguments or {}, call.arguments)
             with pending_defaults(
                 dict(await once(config, "defaults", identity, lambda _: draw())) if arguments else {}
             ):
-                return None, await _call(call, execute, tool_input, options, config)
+                return await _call(call, execute, tool_input, options, config, closure)
 
         answer = await once(config, "approval", identity, lambda _: approve(call, timeout)) if needs_approval else None
         if answer is None or answer.approved:
-            answer, outcome = await once(config, "tool", identity, start, not options.at_most_once)
+            outcome = await once(config, "tool", identity, start, not options.at_most_once, name=call.name)
+            answer = outcome.answer if isinstance(outcome, _Denied) else None
         if answer is not None:
             if kwargs.get("tool_call_id") is None:
                 raise Rejected(answer.reason)
             return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
-        return outcome if options.inline else _load(deepcopy(outcome))
+        return copied(outcome, {}) if options.inline else _load(deepcopy(outcome))
 
     def _to_args_and_kwargs(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
         positional, named = base._to_args_and_kwargs(self, *args, **kwargs)
@@ -272,7 +281,9 @@ def _arguments(tool: BaseTool, input: Any, call: ToolCall) -> dict[str, Any] | N
     return tool._filter_injected_args(valid) if isinstance(valid, dict) and isinstance(input, dict) else {}
 
 
-async def _call(call: ToolCall, execute: Callable[..., Any], input: Any, options: Options, config: Any) -> Any:
+async def _call(
+    call: ToolCall, execute: Callable[..., Any], input: Any, options: Options, config: Any, closure: object
+) -> Any:
     if options.inline:
         return await call_tool(call, lambda: execute(input, config=config), options, _shown, waits=(GraphBubbleUp,))
 
@@ -302,7 +313,7 @@ async def _call(call: ToolCall, execute: Callable[..., Any], input: Any, options
         return _dump(result)
 
     context = getattr(config["configurable"].get(RUNTIME), "context", None)
-    return await call_tool(call, invoke, options, lambda recorded: _shown(_load(recorded)), context)
+    return await call_tool(call, invoke, options, lambda recorded: _shown(_load(recorded)), context, closure=closure)
 
 
 def _class_name(value: object) -> str:

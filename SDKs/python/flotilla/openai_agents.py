@@ -41,7 +41,7 @@ from ._workflows import current_run
 from .agents import MODEL_RETRY, ToolCall, text_writer
 from .agents._agent_runs import agent_run, interrupted
 from .agents._approvals import approve, denial
-from .agents._calls import Options, call_tool, record, refuse, request_model
+from .agents._calls import Options, call_tool, check_plain_call, record, refuse, refuse_in_step, request_model
 from .agents._context import own_context
 from .agents._decisions import needs_same_approvals
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults, with_defaults
@@ -61,7 +61,9 @@ _LOCAL_TOOLS = (agents.ComputerTool, agents.CustomTool, agents.ApplyPatchTool, a
 async def run(agent: Agent[Any], input: Any, *, approval_timeout: Duration | None = None, **options: Any) -> RunResult:
     """Like `Runner.run`. In a workflow, it also waits for approvals, and raises Flotilla's errors unwrapped."""
     if not in_workflow():
-        return await agents.Runner.run(agent, input, **options)
+        if (result := await agents.Runner.run(agent, input, **options)).interruptions:
+            refuse_in_step(f"tool '{result.interruptions[0].name}' cannot wait for approval")
+        return result
     config = options.pop("run_config", None) or {}
     config = agents.RunConfig(**config) if isinstance(config, dict) else config
     _check_agent(agent, config.model, set())
@@ -360,6 +362,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
 
     def __init__(self, inner: FunctionTool, options: Options) -> None:
         self._inner, self._options = inner, options
+        self._closure = getattr(inner, "__wrapped__", None) if in_workflow() else None
         self._invoke_tool_impl = getattr(inner.on_invoke_tool, "_invoke_tool_impl", inner.on_invoke_tool)
 
     def __agents_bind_function_tool__(self, function_tool: FunctionTool) -> "_Invoker":
@@ -387,6 +390,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
     async def __call__(self, ctx: ToolContext[Any], input: str) -> Any:
         invoker = self._inner.on_invoke_tool
         if not in_workflow():
+            check_plain_call(self._inner.name, self._options)
             return await invoker(ctx, input)
         try:
             return await self._call(ctx, input)
@@ -420,7 +424,9 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
                 outcome["usage"] = _USAGE.dump_python(_usage_delta(before, own.usage), mode="json")
             return outcome
 
-        outcome = await call_tool(call, invoke, self._options, lambda each: (each["output"], False), ctx.context)
+        outcome = await call_tool(
+            call, invoke, self._options, lambda each: (each["output"], False), ctx.context, closure=self._closure
+        )
         if "usage" in outcome:
             ctx.usage.add(_USAGE.validate_python(outcome["usage"]))
         return self._result.validate_python(outcome["output"]) if "isTyped" in outcome else outcome["output"]
@@ -471,6 +477,7 @@ def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool =
                 raise
 
         if not in_workflow():
+            check_plain_call(tool_name, Options(retry, at_most_once))
             return await call_plainly(tool_name, arguments, *args, **kwargs)
         # A server does not learn the model's ID of the call.
         started = ToolCall(f"mcp-{current_run().execution}-{count('mcp')}", tool_name, arguments)
@@ -494,6 +501,8 @@ def session(inner: agents.Session | Callable[[], agents.Session], /) -> agents.S
     """Returns a session whose reads and writes are steps. In a workflow, pass a function that opens the session."""
     with allow_io():
         opened = inner() if callable(inner) else inner
+    if in_workflow() and isinstance(opened, agents.SQLiteSession) and opened._is_memory_db and callable(inner):
+        refuse("a replay would find this session empty, because it is in memory; give it a file, or use a Transcript")
     if hasattr(opened, "run_compaction"):
         raise TypeError("a compacting session cannot be durable; wrap its underlying session, and compact in a step")
     return _Session(opened)

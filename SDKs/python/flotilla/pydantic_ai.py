@@ -38,7 +38,7 @@ from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, text_writer
 from .agents._agent_runs import agent_run, interrupted
 from .agents._approvals import approve, denial
-from .agents._calls import Body, Options, call_tool, record, refuse, request_model
+from .agents._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
 from .agents._context import own_context
 from .agents._decisions import decisions
 from .agents._outputs import argument_defaults, restored, with_defaults
@@ -141,6 +141,7 @@ FunctionToolset.call_tool = _call_inline  # type: ignore[method-assign]
 
 class _Backend(durable.JournalCallableOperationBackend[Options]):
     tools: Mapping[str, Options]
+    closures: Mapping[str, object]
 
     async def execute(
         self, *, operation_id: object, name: str, body: Body, cache_key: tuple[Any, ...], config: Options
@@ -169,7 +170,7 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
         if call.name != name and not self.tools.get(call.name, options).inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
             options = self.tools.get(call.name, options)
-        return await call_tool(call, counted, options, _shown, ctx.deps)
+        return await call_tool(call, counted, options, _shown, ctx.deps, closure=self.closures.get(name))
 
     def execution_attempt(self) -> int:
         return current_step().attempt
@@ -230,6 +231,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         self._streams, self._tools = stream, dict(tools or {})
         self._requires_finish = require_finish_signal
         self._asks, self._approval_timeout = approvals, approval_timeout
+        self._is_local, self._closures = in_workflow(), dict[str, object]()
 
     @property
     def in_durable_context(self) -> bool:
@@ -241,7 +243,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             model=self._model_options, event=plain, capability=plain, tool=plain, resolve_tool=self._options_of
         )
         backend = _Backend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
-        backend.tools = self._tools
+        backend.tools, backend.closures = self._tools, self._closures
         return backend
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: Any) -> Any:
@@ -270,6 +272,8 @@ class Durability(durable.BaseDurabilityCapability[Any]):
                 raise InvalidInput(f"tool '{name}' cannot be inline, because its toolset may do I/O")
             return False
         declared = getattr(tool.toolset, "tools", {}).get(name)
+        if self._is_local:
+            self._closures[name] = getattr(declared, "function", None)
         return options.around(getattr(declared, "function", None))
 
     def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any] | None:
@@ -289,6 +293,8 @@ class Durability(durable.BaseDurabilityCapability[Any]):
     async def wrap_tool_execute(
         self, ctx: RunContext[Any], *, call: Any, tool_def: Any, args: Any, handler: Any
     ) -> Any:
+        if not in_workflow():
+            check_plain_call(tool_def.name, self._tools.get(tool_def.name, Options()))
         try:
             return await super().wrap_tool_execute(ctx, call=call, tool_def=tool_def, args=args, handler=handler)
         except _Denied as denied:

@@ -3,10 +3,12 @@
 1. A fatal error ends the outermost agent. Each later call raises it again, and so does the agent's end.
 2. A framework cannot cancel a tool, but only abandon it. If the agent then fails, the tool's running steps finish.
    If the agent continues or has timed out, the tool is interrupted.
+3. If a nested run or an inline tool fails, nothing that starts it over may repeat its at-most-once tools.
 """
 
 import asyncio
 import contextlib
+import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
@@ -26,11 +28,25 @@ _TIMEOUTS = ("NodeTimeoutError", "RunTimedOut")
 
 _current: ContextVar["AgentRun | None"] = ContextVar("flotilla.agent_run", default=None)
 _enclosing_tools: ContextVar[tuple["_Tool", ...]] = ContextVar("flotilla.tools", default=())
+#: Gets the tasks of the tools that start. They may finish after their caller was cancelled.
+started_tools: ContextVar[list[asyncio.Task[Any]] | None] = ContextVar("flotilla.started_tools", default=None)
 
 
 def interrupted(name: str) -> OutcomeUnknown:
     """Returns the error for an at-most-once tool that has not answered in time."""
     return OutcomeUnknown(f"tool '{name}' was interrupted, and may have done its work; it does not run again")
+
+
+@dataclasses.dataclass(eq=False)
+class _Effect:
+    """A call of an at-most-once tool that has not failed."""
+
+    name: str
+    arguments: str
+    #: The runs and the tools around it.
+    scopes: list[object]
+    #: Whether one of those has failed, so that its caller does not know of the call.
+    is_lost: bool = False
 
 
 class _Tool:
@@ -82,6 +98,14 @@ class AgentRun:
         self._owner: AgentRun = outer._owner if outer and outer._enclosing == self._enclosing else self
         self._error: FlotillaError | None = None
         self._tools: list[_Tool] = []
+        self._effects: list[_Effect] = outer._effects if outer else []
+        self._barred = {each.name for each in self._effects if each.is_lost}
+
+    def lose(self, scope: object, problem: BaseException | None = None) -> None:
+        """Notes that a run or a tool has failed, unless it only waits or steers its graph."""
+        if isinstance(problem, Exception | None) and "GraphBubbleUp" not in _class_names(problem):
+            for each in self._effects:
+                each.is_lost |= scope in each.scopes
 
     @contextlib.contextmanager
     def entered(self) -> Iterator[None]:
@@ -102,6 +126,7 @@ class AgentRun:
             if self._execution.is_over:
                 raise
             self._note(problem)
+            self.lose(self, problem)
             await self._end(problem)
             if not isinstance(problem, Exception) or self._root._error in (None, *causes(problem)):
                 raise
@@ -159,6 +184,10 @@ class AgentRun:
                 root._error = root._error or link
 
 
+def _class_names(value: object) -> list[str]:
+    return [each.__name__ for each in type(value).__mro__]
+
+
 def _is_cleanup() -> bool:
     return is_shielded.get() or required("an agent").branch().cleans_for is not None or _cleanup.is_running()
 
@@ -207,16 +236,51 @@ def proceed() -> None:
         raise asyncio.CancelledError
 
 
+def start_over() -> None:
+    """Precedes another attempt of the current run."""
+    if (run := _current.get()) is not None:
+        run.lose(run)
+
+
+@contextlib.contextmanager
+def unrepeated(name: str, arguments: str) -> Iterator[None]:
+    """Encloses the step of an at-most-once tool. A model that is asked again may vary the arguments."""
+    if (run := _current.get()) is None:
+        yield
+        return
+    effects, scopes = run._effects, list[object](_enclosing_tools.get())
+    if name in run._barred or any(
+        each.is_lost and (each.name, each.arguments) == (name, arguments) for each in effects
+    ):
+        raise WrongState(
+            f"a failed agent or inline tool has already called at-most-once tool '{name}', so it cannot start over; "
+            "give the call that has failed a retry of its own"
+        )
+    while run is not None:
+        scopes.append(run)
+        run = run._outer
+    effects.append(effect := _Effect(name, arguments, scopes))
+    try:
+        yield
+    except Exception:
+        effects.remove(effect)
+        raise
+
+
 async def run_tool(name: str, body: Callable[[], Awaitable[Any]]) -> Any:
     """Runs a tool in a task that belongs to the agent's run."""
     proceed()
     if (run := _current.get()) is None or run._is_over:
         return await body()
     run._tools.append(tool := _Tool(name, body))
+    if (started := started_tools.get()) is not None:
+        started.append(tool.task)
     try:
         await asyncio.wait([tool.task])
     except asyncio.CancelledError:
         tool.abandon()
         raise
     run._tools.remove(tool)
+    if (problem := tool.task.exception()) is not None:
+        run.lose(tool, problem)
     return tool.task.result()

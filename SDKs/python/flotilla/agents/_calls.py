@@ -4,16 +4,17 @@ import contextlib
 import dataclasses
 import secrets
 from collections.abc import Awaitable, Callable, Collection
+from contextvars import ContextVar
 from typing import Any, NoReturn
 
 from pydantic_core import to_json
 
-from .. import _error_classes, _failures
+from .. import _attempts, _error_classes, _failures
 from .._execution import required
 from .._steps import Retry, Step, step
-from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut
-from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool
-from ._context import Changes, lock_of, lost
+from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, WrongState
+from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool, unrepeated
+from ._context import Changes, lock_of, lost, watching_captures
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, well_formed
@@ -25,6 +26,8 @@ Body = Callable[[], Awaitable[Any]]
 Show = Callable[[Any], tuple[object, bool] | None]
 
 _SHOWN_MAX = 2_000
+#: Those of the delegates in a tool's step, which their framework may turn into text.
+_refusals: ContextVar[list[WrongState]] = ContextVar("flotilla.refusals")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -55,6 +58,29 @@ def refuse(message: str) -> NoReturn:
     execution = required("an agent")
     execution.pause_if_refused(refusal := execution.refusal(message))
     raise refusal
+
+
+def refuse_in_step(what: str) -> None:
+    """In a step: refuses what only a workflow can guarantee."""
+    if (attempt := _attempts.current.get()) is not None and not attempt.is_answered:
+        problem = WrongState(f"{what} inside a step; run its agent in the workflow, or in a tool with inline=True")
+        _refusals.get([]).append(problem)
+        raise problem
+
+
+def check_plain_call(name: str, options: Options) -> None:
+    """Precedes a tool's call outside a workflow."""
+    if options.at_most_once and (attempt := _attempts.current.get()) and not attempt.invocation.at_most_once:
+        refuse_in_step(f"at-most-once tool '{name}' could repeat")
+
+
+async def _unless_refused(body: Body) -> Any:
+    _refusals.set(refusals := list[WrongState]())
+    try:
+        return await body()
+    finally:
+        if refusals:
+            raise refusals[0]
 
 
 @step
@@ -109,7 +135,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
         nonlocal latest
         latest = recorded = changes.begin()
         try:
-            result = await body()
+            result = await _unless_refused(body)
         except Exception as problem:
             if isinstance(problem, FlotillaError):
                 raise
@@ -153,15 +179,20 @@ async def call_tool(
     context: object = None,
     waits: tuple[type[Exception], ...] = (),
     has_stable_id: bool = True,
+    closure: object = None,
 ) -> Any:
-    """Runs a tool between its two events. The exceptions in `waits` suspend it, and are no result."""
+    """Runs a tool between its two events. The exceptions in `waits` suspend it, and are no result.
+
+    `closure` is the function of a tool that workflow code has declared.
+    """
     identity = call.call_id if has_stable_id else "", digest(call.arguments)
     if len(arguments := _text(call.arguments)) > _SHOWN_MAX:
         call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
 
     async def announced() -> Any:
         await events.emit(call)
-        result = await body()
+        with watching_captures(call.name, closure):
+            result = await body()
         if shown := show(result):
             await events.emit(ToolResult(call.call_id, call.name, _text(shown[0])[:_SHOWN_MAX], shown[1]))
         return result
@@ -175,7 +206,8 @@ async def call_tool(
             async with lock or contextlib.nullcontext():
                 if has_to_wait:
                     proceed()
-                return await record(f"tool:{call.name}", announced, options, identity, context)
+                with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
+                    return await record(f"tool:{call.name}", announced, options, identity, context)
         except Exception as problem:
             if not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
                 if not options.inline:

@@ -11,7 +11,7 @@ import dataclasses
 import inspect
 import threading
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
 
@@ -200,3 +200,26 @@ class Changes:
 def lost() -> dict[str, Any]:
     """Stands for the changes of an attempt in an earlier execution."""
     raise WrongState("a tool has failed, and a restart has lost its large change to its context")
+
+
+def _captured(function: Any) -> dict[str, bytes]:
+    values = {}
+    if inspect.isfunction(function := inspect.unwrap(function)):
+        for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+            # The variable may be unset, or another thread may change it.
+            with contextlib.suppress(ValueError, RuntimeError):
+                values |= encoded_members({name: cell.cell_contents})
+    return values
+
+
+@contextlib.contextmanager
+def watching_captures(tool: str, function: object) -> Iterator[None]:
+    """Warns if a variable that a function captures changes. It is no error, since the workflow may have done that."""
+    before = _captured(function)
+    yield
+    for name, data in _captured(function).items():
+        if before.get(name, data) != data:
+            warn(
+                f"variable '{name}' has changed while tool '{tool}' ran, and a replay lacks what a tool changes; "
+                "keep it in the agent's context, or give the tool inline=True"
+            )

@@ -11,6 +11,6 @@ async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
     """Sets a transcript's items. It only appends, unless earlier items have changed."""
     before = await transcript.read()
     if items[: len(before)] != before:
-        await transcript.clear()
-        before = []
-    await transcript.append(*items[len(before) :])
+        await transcript._replace(items)
+    else:
+        await transcript.append(*items[len(before) :])

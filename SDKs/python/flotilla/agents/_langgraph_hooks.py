@@ -29,7 +29,7 @@ from langgraph.store.memory import InMemoryStore
 from .. import _loop
 from .._execution import in_workflow, running
 from .._workflows import current_run
-from ._agent_runs import AgentRun, agent_run, ends_agent, proceed
+from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
 from ._calls import refuse
 from ._langgraph_nodes import check_retry, interrupted_tasks
 from ._replay import count, local, stable_id
@@ -145,6 +145,15 @@ def _prepare_retry_checked(config: Any) -> Any:
     return _prepare_retry(config)
 
 
+_config_of_attempt = RunnableRetry._patch_config
+
+
+def _config_of_attempt_noted(config: Any, run_manager: Any, retry_state: Any) -> Any:
+    if in_workflow() and retry_state.attempt_number > 1:
+        start_over()
+    return _config_of_attempt(config, run_manager, retry_state)
+
+
 def _as_agent_run(method: Any) -> Any:
     @functools.wraps(method)
     async def invoke(*args: Any, **kwargs: Any) -> Any:
@@ -199,6 +208,7 @@ def install() -> None:
     AsyncPregelLoop.tick = _tick_checked  # type: ignore[method-assign, assignment]
     PregelRunner.commit = _commit_noted  # type: ignore[method-assign]
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
+    RunnableRetry._patch_config = staticmethod(_config_of_attempt_noted)  # type: ignore[method-assign]
     for chain in RunnableRetry, RunnableWithFallbacks:
         for name in "ainvoke", "abatch":
             setattr(chain, name, _as_agent_run(getattr(chain, name)))

@@ -13,7 +13,7 @@ from langgraph.errors import GraphBubbleUp
 
 from .._execution import required
 from ..errors import WrongState
-from ._agent_runs import proceed
+from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._replay import local
 
 RUNTIME = "__pregel_runtime"
@@ -33,12 +33,20 @@ class _Call:
     places: tuple[int, ...]
     #: A digest of all messages of a model request. Its key leaves out the system prompt.
     detail: str
+    is_tool: bool
+    #: The task of a tool that has started.
+    started: list[asyncio.Task[Any]]
     #: Whether a fallback or a second try has made up for the call's failure.
     is_handled: bool = False
 
     @property
     def has_failed(self) -> bool:
         return self.task.done() and (self.task.cancelled() or self.task.exception() is not None)
+
+    @property
+    def has_finished_unseen(self) -> bool:
+        """Whether a tool has ended after LangGraph had cancelled its node."""
+        return self.task.cancelled() and any(each.done() and not each.cancelled() for each in self.started[:1])
 
     @property
     def was_stopped(self) -> bool:
@@ -62,6 +70,19 @@ def check_retry(config: Any) -> None:
         raise WrongState("a node cannot be retried, because its nested graph has called an at-most-once tool")
 
 
+def _check_replaced(config: Any, run: Any, name: str, identity: str) -> None:
+    """An update of the state replaces an interrupted task with one that knows none of its calls."""
+    facts = config["metadata"]
+    key = "callers", config["configurable"].get("thread_id"), facts.get("langgraph_node"), identity
+    (callers := local(key, dict[str, object]))[run.task_id] = step = facts.get("langgraph_step")
+    with noting():
+        if any(task in interrupted_tasks() and other != step for task, other in callers.items()):
+            raise WrongState(
+                f"an interrupted node starts over, and would repeat at-most-once tool '{name}'; "
+                "pass the new state as Command(resume=..., update=...)"
+            )
+
+
 class _Node:
     def __init__(self) -> None:
         #: An inline tool of an earlier run may still make calls.
@@ -76,7 +97,9 @@ class _Node:
         for known, taken in self._runs:
             if known is run:
                 return taken
-        if run.node_attempt > 1:
+        # Another answer would repeat a tool that is still running, or that has finished unseen.
+        is_used = any(not each.task.done() or each.has_finished_unseen for each in self.calls.values() if each.is_tool)
+        if run.node_attempt > 1 and not is_used:
             # The node may have failed because of these answers.
             for slot in self.unused:
                 self.calls.pop(slot, None)
@@ -114,6 +137,7 @@ async def once(
     start: Callable[[Any], Awaitable[Any]],
     repeats_failure: bool = True,
     detail: str = "",
+    name: str = "",
 ) -> Any:
     """Calls `start` with a config, unless an earlier run of the node has made this occurrence of the call."""
     proceed()
@@ -122,6 +146,7 @@ async def once(
         return await start(config)
     if not repeats_failure:
         _unrepeatable().add(run.checkpoint_ns)
+        _check_replaced(config, run, name, identity)
     node = local(("node", run.checkpoint_ns, run.task_id), _Node)
     key, branch = (_parent.get(), kind, identity), required("a node").branch()
     taken = node.taken(run)[key]
@@ -129,9 +154,11 @@ async def once(
     failed = [each for index in range(slot[1]) if (each := node.calls.get((key, index))) and each.has_failed]
     taken.add(slot[1])
     drawn: list[str] = []
+    started: list[asyncio.Task[Any]] = []
 
     async def call() -> Any:
         _parent.set(slot)
+        started_tools.set(started)
         result = await start(_noting_counters(config, drawn))
         for each in failed:
             each.is_handled = not each.task.cancelled()
@@ -140,6 +167,13 @@ async def once(
         return result
 
     known = node.calls.get(slot)
+    if known and known.has_finished_unseen:
+        known.task = known.started[0]
+    elif known and known.task.cancelled() and not repeats_failure:
+        with noting():
+            if known.started:
+                raise interrupted(name)
+        known = None
     if known and known.detail != detail:
         if node.has_called_tool and not known.has_failed:
             raise WrongState(
@@ -152,7 +186,9 @@ async def once(
         # The answer to an interrupt is no retry.
         repeats_failure = repeats_failure and run.task_id not in interrupted_tasks()
     if known is None or (repeats_failure and known.has_failed and not known.is_handled):
-        known = node.calls[slot] = _Call(asyncio.create_task(call()), drawn, branch.places, detail)
+        known = node.calls[slot] = _Call(
+            asyncio.create_task(call()), drawn, branch.places, detail, kind == "tool", started
+        )
         # The next run lacks this task, and must have the same places.
         branch.children -= 1
         if kind == "model":

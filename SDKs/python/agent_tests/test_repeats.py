@@ -1,0 +1,187 @@
+"""Code around a tool that runs again, and delegates inside a step."""
+
+import asyncio
+import contextlib
+
+import agents
+import pytest
+from langchain.agents import create_agent, middleware
+from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.types import Command
+
+import flotilla
+import test_langgraph as graphs
+import test_openai_agents as runners
+from flotilla import openai_agents
+from flotilla.agents import update_transcript
+from flotilla.langgraph import checkpointer, tool
+from shops import SHOPS, refusal_of, result_of
+
+pytestmark = pytest.mark.flotilla
+
+
+class Bank:
+    """A payment that ends only after a parallel lookup has failed once."""
+
+    def __init__(self, at_most_once=True):
+        self.payments, self.release, errors = 0, asyncio.Event(), [ValueError("down")]
+        has_started = asyncio.Event()
+
+        @tool(at_most_once=at_most_once)
+        async def pay() -> str:
+            """Pays."""
+            self.payments += 1
+            has_started.set()
+            await self.release.wait()
+            return "paid"
+
+        @tool
+        async def look() -> str:
+            """Looks."""
+            await has_started.wait()
+            if errors:
+                raise errors.pop()
+            self.release.set()
+            return "seen"
+
+        self.tools = {"pay": pay, "look": look}
+
+    def agent(self, **options):
+        return create_agent(graphs.chat(), [*self.tools.values()], **options)
+
+
+async def test_a_nodes_retry_waits_for_its_running_tool():
+    async def body():
+        calls = (await chat.ainvoke("pay look")).tool_calls
+        return [each.content for each in await asyncio.gather(*(bank.tools[c["name"]].ainvoke(c) for c in calls))]
+
+    chat = graphs.chat().bind_tools([*(bank := Bank()).tools.values()])
+    assert (await graphs.result_of_node(body), bank.payments) == (["paid", "seen"], 1)
+
+
+@pytest.mark.parametrize("at_most_once", [False, True])
+async def test_a_failed_graph_resumes_with_the_result_of_a_cancelled_sibling(at_most_once):
+    @flotilla.step
+    async def release() -> None:
+        bank.release.set()
+
+    @middleware.wrap_tool_call
+    async def watch(request, handler):
+        try:
+            return await handler(request)
+        except asyncio.CancelledError:
+            await release()
+            raise
+
+    async def shop(script):
+        with contextlib.suppress(ValueError):
+            await graphs.output(agent)(script)
+        return (await agent.ainvoke(None, graphs.THREAD))["messages"][-1].content
+
+    agent = (bank := Bank(at_most_once)).agent(checkpointer=checkpointer(), middleware=[watch])
+    assert (await result_of(shop, "pay look"), bank.payments) == ("Done: paid, seen", 1)
+
+
+@pytest.mark.parametrize("wrapper", ["retry", "fallback", "middleware", "later failure"])
+async def test_an_agent_that_starts_over_does_not_repeat_an_at_most_once_tool(wrapper):
+    @tool(inline=True)
+    async def delegate() -> str:
+        """Delegates."""
+        return await graphs.output(agent)("pay; look")
+
+    agent = (bank := Bank()).agent()
+    bank.release.set()
+    outer, script = {
+        "retry": (agent.with_retry(), "pay; look"),
+        "fallback": (agent.with_fallbacks([agent]), "pay; look"),
+        "middleware": (
+            create_agent(graphs.chat(), [delegate], middleware=[middleware.ToolRetryMiddleware()]),
+            "delegate",
+        ),
+        "later failure": ((agent | (lambda _: int("x"))).with_retry(), "pay"),
+    }[wrapper]
+    with pytest.raises(flotilla.RunFailed, match="at-most-once tool 'pay'"):
+        await result_of(graphs.output(outer), script)
+    assert bank.payments == 1
+
+
+async def test_an_update_of_the_state_does_not_repeat_the_tool_of_an_interrupted_node():
+    async def node(state):
+        await bank.tools["pay"].ainvoke({})
+        graphs.confirm()
+
+    async def shop(script):
+        await graphs.output(graph)(script)
+        await graph.aupdate_state(graphs.THREAD, {"messages": [("user", "more")]})
+        await graph.ainvoke(Command(resume="yes"), graphs.THREAD)
+
+    (bank := Bank()).release.set()
+    graph = StateGraph(MessagesState).add_node(node).add_edge(START, "node").compile(checkpointer())
+    with pytest.raises(flotilla.RunFailed, match="at-most-once"):
+        await result_of(shop)
+    assert bank.payments == 1
+
+
+async def test_each_run_of_a_node_gets_an_inline_tools_unchanged_result():
+    @tool(inline=True)
+    async def items() -> list[int]:
+        """Lists."""
+        return [1]
+
+    async def body():
+        (found := await items.ainvoke({})).append(2)
+        return [*found, graphs.confirm(), graphs.confirm()]
+
+    assert await graphs.result_of_node(body) == [1, 2, "1", "2"]
+
+
+@pytest.mark.parametrize(
+    ("name", "options"), [*((name, {"at_most_once": True}) for name in SHOPS), ("openai-agents", {"guarded": "pay"})]
+)
+async def test_a_delegate_in_a_step_refuses_what_it_cannot_guarantee(name, options):
+    async def pay() -> None:
+        payments.append(1)
+
+    async def delegate() -> None:
+        with contextlib.suppress(Exception):
+            await inner("pay")
+
+    payments, inner = [], SHOPS[name](pay, **options)
+    with pytest.raises(flotilla.RunFailed, match="inline=True"):
+        await result_of(SHOPS[name](delegate), "delegate")
+    assert payments == []
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_change_of_a_captured_variable_is_reported(name, caplog):
+    async def shop(script):
+        async def note() -> None:
+            found.append(1)
+
+        found, note.__name__ = [], script
+        with flotilla.allow_io():
+            ask = SHOPS[name](note)
+        await ask(script)
+
+    await result_of(shop, name)
+    assert "variable 'found'" in caplog.text
+    caplog.clear()
+
+
+async def test_a_session_in_the_workflows_memory_is_refused():
+    async def shop(script):
+        await openai_agents.run(
+            runners.shop(), script, session=openai_agents.session(lambda: agents.SQLiteSession("a"))
+        )
+
+    assert "in memory" in await refusal_of(shop)
+
+
+async def test_a_transcript_keeps_its_items_if_their_replacement_is_too_large():
+    async def shop(_):
+        await (transcript := flotilla.Transcript("chat")).append("kept")
+        with pytest.raises(flotilla.ResultTooLarge):
+            await update_transcript(transcript, ["x" * 2**20] * 3)
+        return await transcript.read()
+
+    assert await result_of(shop) == ["kept"]
