@@ -116,7 +116,7 @@ public final class Simulation extends Client {
             Workflow<?, ?> own = host.registry.workflow(each.name(), each.version());
             if (own == null || each.function == null || own.function == each.function) continue;
             // A factory or a method reference may have made the same code twice, so this is no error.
-            System.getLogger("flotilla").log(System.Logger.Level.WARNING,
+            Log.LOGGER.log(System.Logger.Level.WARNING,
                     "a simulation cannot swap the code of " + each + "; test a change with a Replayer");
         }
         return Stream.of(workflows).map(each -> Json.object("name", each.name(), "version", each.version())).toList();

@@ -98,4 +98,13 @@ class SimulationTest {
             simulation.verifyReplays();
         }
     }
+
+    @Test
+    void aNodeWithOtherCodeForAVersionIsReported() {
+        try (var lines = new Fixtures.Lines();
+                Simulation simulation = Simulation.builder().add(workflow("order", w -> "old")).open()) {
+            simulation.addNode(workflow("order", w -> "new"));
+            assertContains("cannot swap the code", String.join("\n", lines.all));
+        }
+    }
 }
