@@ -26,7 +26,7 @@ TRACE ?=
 
 RUN = .build/release
 
-.PHONY: help setup demo check check-python check-sdks test dist test-dist long library wheel go-module jar conformance bench-languages docs reference verify fix bench bench-peers allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
+.PHONY: help setup demo check check-python check-sdks test dist test-dist long library wheel go-module jar conformance bench-languages docs reference verify fix bench bench-peers figures allocations soak trace simulate simulate-hashes sanitize mutants executables simulator package check-package clean
 
 help: ## what can be made
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -107,6 +107,10 @@ bench-peers: setup ## the goals, measured beside five other systems in turns: OU
 bench-languages: library ## steps in each language, beside DBOS and Temporal's development server
 	@scripts/build-release flotilla
 	@Benchmarks/Languages/measure
+
+figures: library executables ## measure every published figure again, in about 100 minutes
+	@Benchmarks/Peers/setup
+	@Benchmarks/Results/measure .build/figures/$$(git rev-parse --short HEAD)
 
 allocations: setup ## fail where a proposal, an entry or a command allocates more than is recorded
 	@scripts/build-release flotilla-bench
