@@ -49,6 +49,15 @@ def chain(method):
     return graphs.chat().with_structured_output(Bill, method=method).ainvoke
 
 
+def streamed():
+    structured = graphs.chat().with_structured_output(Bill, method="function_calling")
+
+    async def ask(script):
+        return [each async for each in structured.astream(script)][-1]
+
+    return ask
+
+
 TEXT = {"content": JSON}
 OUTPUTS = {
     "output tool": (lambda: typed.output(typed.shop(output_type=Bill)), call_of("final_result", JSON)),
@@ -58,6 +67,7 @@ OUTPUTS = {
     "tool strategy": (lambda: response_of(ToolStrategy), call_of("Bill", JSON)),
     "provider strategy": (lambda: response_of(ProviderStrategy), TEXT),
     "function calling": (lambda: chain("function_calling"), call_of("Bill", JSON)),
+    "streamed": (streamed, call_of("Bill", JSON)),
     "json mode": (lambda: chain("json_mode"), TEXT),
     "json schema": (lambda: chain("json_schema"), TEXT),
 }

@@ -6,6 +6,7 @@ import contextlib
 import agents
 import pytest
 from langchain.agents import create_agent, middleware
+from langchain_core.runnables import RunnableLambda
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import Command
 
@@ -185,3 +186,44 @@ async def test_a_transcript_keeps_its_items_if_their_replacement_is_too_large():
         return await transcript.read()
 
     assert await result_of(shop) == ["kept"]
+
+
+@pytest.mark.parametrize("wrap", [lambda chain: chain.with_retry(), lambda chain: chain.with_fallbacks([chain])])
+async def test_a_chain_that_starts_over_cannot_pay_with_other_arguments(wrap):
+    @tool(at_most_once=True)
+    async def pay(order: str) -> None:
+        """Pays."""
+        payments.append(order)
+
+    async def shop(_):
+        async def act(_):
+            await pay.ainvoke({"order": orders.pop()})
+            raise ValueError
+
+        orders = ["a", "A"]
+        await wrap(RunnableLambda(act)).ainvoke("")
+
+    payments = []
+    with pytest.raises(flotilla.RunFailed, match="at-most-once"):
+        await result_of(shop)
+    assert payments == ["A"]
+
+
+async def test_a_failed_agent_does_not_block_the_payment_of_another_order():
+    @tool(at_most_once=True)
+    async def pay(order: str) -> None:
+        """Pays."""
+        payments.append(order)
+
+    async def act(state):
+        await pay.ainvoke(state)
+        raise KeyError
+
+    async def body():
+        for order in "AB":
+            with contextlib.suppress(KeyError):
+                await graph.ainvoke({"order": order})
+
+    payments, graph = [], StateGraph(dict).add_node(act).add_edge(START, "act").compile()
+    await graphs.result_of_node(body)
+    assert payments == ["A", "B"]

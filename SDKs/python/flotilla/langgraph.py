@@ -262,7 +262,7 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
             if kwargs.get("tool_call_id") is None:
                 raise Rejected(answer.reason)
             return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
-        return copied(outcome, {}) if options.inline else _load(deepcopy(outcome))
+        return outcome if options.inline else _load(deepcopy(outcome))
 
     def _to_args_and_kwargs(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
         positional, named = base._to_args_and_kwargs(self, *args, **kwargs)

@@ -34,7 +34,7 @@ from ._execution import in_workflow, running
 from ._logging import is_replaying
 from ._messages import awakeable
 from ._records import now, sleep
-from ._steps import Retry
+from ._steps import Retry, Step
 from .agents import MODEL_RETRY, ToolCall, text_writer
 from .agents._agent_runs import agent_run, interrupted
 from .agents._approvals import approve, denial
@@ -121,6 +121,8 @@ _call_function = FunctionToolset.call_tool
 async def _call_inline(self: Any, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: Any) -> Any:
     """A capability's hooks come before the toolsets that may still stop a call."""
     if not in_workflow():
+        if isinstance(function := getattr(self.tools.get(name), "function", None), Step):
+            check_plain_call(name, Options(at_most_once=function._at_most_once))
         return await _call_function(self, name, tool_args, ctx, tool)
     if tool.tool_def.timeout is not None or self.timeout is not None:
         refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")

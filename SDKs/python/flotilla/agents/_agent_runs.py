@@ -43,20 +43,22 @@ class _Effect:
 
     name: str
     arguments: str
-    #: The runs and the tools around it.
+    #: The runs around it, and the keys of the tools around it.
     scopes: list[object]
     #: Whether one of those has failed, so that its caller does not know of the call.
     is_lost: bool = False
+    #: The scopes that start over. They may not call the tool at all, because a model can vary the arguments.
+    barred: set[object] = dataclasses.field(default_factory=set)
 
 
 class _Tool:
-    def __init__(self, name: str, body: Callable[[], Awaitable[Any]]) -> None:
+    def __init__(self, name: str, key: object, body: Callable[[], Awaitable[Any]]) -> None:
         async def run() -> Any:
             _enclosing_tools.set((*_enclosing_tools.get(), self))
             with noting():
                 return await body()
 
-        self.name, self.task = name, required("a tool").create_task(run())
+        self.name, self.key, self.task = name, key, required("a tool").create_task(run())
         self.is_abandoned = self.is_in_doubt = self.is_interrupted = False
 
     def steps(self) -> dict[Call, Invocation]:
@@ -85,6 +87,8 @@ class AgentRun:
     """One run of an agent. Its code needs both `entered` and `ending` around it."""
 
     _is_ending = _is_over = False
+    #: The retry or the fallback of LangChain that this run stands for, if it has one input.
+    wrapper: object = None
     #: Gets the run's error, or None, after its tools have ended.
     on_end: Callable[[BaseException | None], Awaitable[None]] | None = None
 
@@ -99,13 +103,14 @@ class AgentRun:
         self._error: FlotillaError | None = None
         self._tools: list[_Tool] = []
         self._effects: list[_Effect] = outer._effects if outer else []
-        self._barred = {each.name for each in self._effects if each.is_lost}
 
-    def lose(self, scope: object, problem: BaseException | None = None) -> None:
+    def lose(self, scope: object, problem: BaseException | None = None, *, bars: bool = False) -> None:
         """Notes that a run or a tool has failed, unless it only waits or steers its graph."""
-        if isinstance(problem, Exception | None) and "GraphBubbleUp" not in _class_names(problem):
+        if "GraphBubbleUp" not in _class_names(problem):
             for each in self._effects:
-                each.is_lost |= scope in each.scopes
+                if scope in each.scopes:
+                    each.is_lost = True
+                    each.barred |= {scope} if bars else set()
 
     @contextlib.contextmanager
     def entered(self) -> Iterator[None]:
@@ -193,9 +198,10 @@ def _is_cleanup() -> bool:
 
 
 @contextlib.asynccontextmanager
-async def agent_run() -> AsyncIterator[None]:
+async def agent_run(wrapper: object = None) -> AsyncIterator[None]:
     """Makes its block one run of an agent."""
     async with (run := AgentRun()).ending():
+        run.wrapper = wrapper
         with run.entered():
             yield
 
@@ -236,29 +242,28 @@ def proceed() -> None:
         raise asyncio.CancelledError
 
 
-def start_over() -> None:
-    """Precedes another attempt of the current run."""
-    if (run := _current.get()) is not None:
-        run.lose(run)
+def start_over(wrapper: object) -> None:
+    """Precedes another attempt of a retry or a fallback."""
+    if (run := _current.get()) is not None and run.wrapper is wrapper:
+        run.lose(run, bars=True)
 
 
 @contextlib.contextmanager
 def unrepeated(name: str, arguments: str) -> Iterator[None]:
-    """Encloses the step of an at-most-once tool. A model that is asked again may vary the arguments."""
+    """Encloses the step of an at-most-once tool."""
     if (run := _current.get()) is None:
         yield
         return
-    effects, scopes = run._effects, list[object](_enclosing_tools.get())
-    if name in run._barred or any(
-        each.is_lost and (each.name, each.arguments) == (name, arguments) for each in effects
-    ):
+    effects, scopes = run._effects, [tool.key for tool in _enclosing_tools.get()[:-1]]
+    while run is not None:
+        scopes.append(run)
+        run = run._outer
+    lost = [each for each in effects if each.is_lost and each.name == name]
+    if any(each.arguments == arguments or each.barred.intersection(scopes) for each in lost):
         raise WrongState(
             f"a failed agent or inline tool has already called at-most-once tool '{name}', so it cannot start over; "
             "give the call that has failed a retry of its own"
         )
-    while run is not None:
-        scopes.append(run)
-        run = run._outer
     effects.append(effect := _Effect(name, arguments, scopes))
     try:
         yield
@@ -267,12 +272,12 @@ def unrepeated(name: str, arguments: str) -> Iterator[None]:
         raise
 
 
-async def run_tool(name: str, body: Callable[[], Awaitable[Any]]) -> Any:
+async def run_tool(name: str, arguments: str, body: Callable[[], Awaitable[Any]]) -> Any:
     """Runs a tool in a task that belongs to the agent's run."""
     proceed()
     if (run := _current.get()) is None or run._is_over:
         return await body()
-    run._tools.append(tool := _Tool(name, body))
+    run._tools.append(tool := _Tool(name, (name, arguments), body))
     if (started := started_tools.get()) is not None:
         started.append(tool.task)
     try:
@@ -282,5 +287,5 @@ async def run_tool(name: str, body: Callable[[], Awaitable[Any]]) -> Any:
         raise
     run._tools.remove(tool)
     if (problem := tool.task.exception()) is not None:
-        run.lose(tool, problem)
+        run.lose(tool.key, problem, bars=True)
     return tool.task.result()

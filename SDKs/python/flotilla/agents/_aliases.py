@@ -64,7 +64,7 @@ class Aliases:
         return fill(old if isinstance(old, type(new)) else new, parts, new)
 
 
-def fill(target: Any, parts: dict[Any, Any], source: Any) -> Any:
+def fill(target: Any, parts: dict[Any, Any], source: Any, *, is_copy: bool = False) -> Any:
     """Replaces a container's members. `source` has the elements of a set and the extra fields of a model."""
     if isinstance(target, tuple):
         return tuple(parts.values())
@@ -76,7 +76,9 @@ def fill(target: Any, parts: dict[Any, Any], source: Any) -> Any:
         target.update(content)
     else:
         if isinstance(target, BaseModel):
-            target.model_fields_set.update(key for key, item in parts.items() if vars(target).get(key) != item)
+            target.model_fields_set.update(
+                key for key, item in parts.items() if not is_copy and vars(target).get(key) != item
+            )
             parts["__pydantic_extra__"] = copied(source.model_extra, {})
         for key, item in parts.items():
             object.__setattr__(target, key, item)
@@ -94,7 +96,7 @@ def copied(value: Any, memo: dict[int, Any]) -> Any:
         except (Unencodable, TypeError):
             return value
     own = memo[id(value)] = copy.copy(value)
-    memo[id(value)] = fill(own, {key: copied(item, memo) for key, item in parts.items()}, value)
+    memo[id(value)] = fill(own, {key: copied(item, memo) for key, item in parts.items()}, value, is_copy=True)
     return memo[id(value)]
 
 

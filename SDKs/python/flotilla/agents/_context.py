@@ -203,7 +203,7 @@ def lost() -> dict[str, Any]:
 
 
 def _captured(function: Any) -> dict[str, bytes]:
-    values = {}
+    values: dict[str, bytes] = {}
     if inspect.isfunction(function := inspect.unwrap(function)):
         for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
             # The variable may be unset, or another thread may change it.

@@ -11,7 +11,7 @@ import importlib.util
 import random
 import time
 import uuid
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 from langchain_core.callbacks import BaseCallbackHandler
@@ -148,16 +148,25 @@ def _prepare_retry_checked(config: Any) -> Any:
 _config_of_attempt = RunnableRetry._patch_config
 
 
-def _config_of_attempt_noted(config: Any, run_manager: Any, retry_state: Any) -> Any:
+def _config_of_attempt_noted(self: object, config: Any, run_manager: Any, retry_state: Any) -> Any:
     if in_workflow() and retry_state.attempt_number > 1:
-        start_over()
+        start_over(self)
     return _config_of_attempt(config, run_manager, retry_state)
+
+
+def _alternatives(self: Any) -> Iterator[Any]:
+    yield self.runnable
+    for each in self.fallbacks:
+        if in_workflow():
+            start_over(self)
+        yield each
 
 
 def _as_agent_run(method: Any) -> Any:
     @functools.wraps(method)
     async def invoke(*args: Any, **kwargs: Any) -> Any:
-        async with agent_run() if in_workflow() else contextlib.nullcontext():
+        wrapper = args[0] if method.__name__ == "ainvoke" else None
+        async with agent_run(wrapper) if in_workflow() else contextlib.nullcontext():
             return await method(*args, **kwargs)
 
     return invoke
@@ -208,7 +217,8 @@ def install() -> None:
     AsyncPregelLoop.tick = _tick_checked  # type: ignore[method-assign, assignment]
     PregelRunner.commit = _commit_noted  # type: ignore[method-assign]
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
-    RunnableRetry._patch_config = staticmethod(_config_of_attempt_noted)  # type: ignore[method-assign]
+    RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]
+    RunnableWithFallbacks.runnables = property(_alternatives)  # type: ignore[method-assign, assignment]
     for chain in RunnableRetry, RunnableWithFallbacks:
         for name in "ainvoke", "abatch":
             setattr(chain, name, _as_agent_run(getattr(chain, name)))

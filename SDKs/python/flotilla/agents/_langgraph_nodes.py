@@ -14,6 +14,7 @@ from langgraph.errors import GraphBubbleUp
 from .._execution import required
 from ..errors import WrongState
 from ._agent_runs import interrupted, noting, proceed, started_tools
+from ._aliases import copied
 from ._replay import local
 
 RUNTIME = "__pregel_runtime"
@@ -38,6 +39,18 @@ class _Call:
     started: list[asyncio.Task[Any]]
     #: Whether a fallback or a second try has made up for the call's failure.
     is_handled: bool = False
+    #: Whether the node has called a tool after this call.
+    precedes_tool: bool = False
+    _unchanged: tuple[Any, ...] = ()
+
+    async def result(self) -> Any:
+        """Later runs of the node get a tool's result as it was before the first run changed it."""
+        value = await self.task
+        if self._unchanged:
+            return copied(self._unchanged[0], {})
+        if self.is_tool:
+            self._unchanged = (copied(value, {}),)
+        return value
 
     @property
     def has_failed(self) -> bool:
@@ -90,7 +103,6 @@ class _Node:
         self.calls: dict[object, _Call] = {}
         #: The model requests that neither a tool's result nor an interrupt has followed.
         self.unused: list[object] = []
-        self.has_called_tool = False
 
     def taken(self, run: Any) -> dict[object, set[int]]:
         """Returns a run's occurrences of each call. LangGraph makes a new `ExecutionInfo` whenever it starts a node."""
@@ -175,13 +187,14 @@ async def once(
                 raise interrupted(name)
         known = None
     if known and known.detail != detail:
-        if node.has_called_tool and not known.has_failed:
+        if known.precedes_tool and not known.has_failed:
             raise WrongState(
                 "a node runs again with another system prompt, so the model could repeat its tool calls; "
                 "build the prompt in an earlier node"
             )
         known = None
-    node.has_called_tool |= kind == "tool"
+    for each in node.calls.values() if kind == "tool" and known is None else ():
+        each.precedes_tool = True
     if known and known.has_failed and not known.was_stopped and run.node_attempt == 1:
         # The answer to an interrupt is no retry.
         repeats_failure = repeats_failure and run.task_id not in interrupted_tasks()
@@ -197,4 +210,4 @@ async def once(
         # The next interrupt would otherwise get the answer to a skipped one.
         for name in known.drawn:
             getattr(config["configurable"][_SCRATCHPAD], name)()
-    return await known.task
+    return await known.result()

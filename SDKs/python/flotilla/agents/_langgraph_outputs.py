@@ -2,10 +2,16 @@
 
 import functools
 import importlib.util
+import operator
+from collections.abc import AsyncIterator
 from typing import Any
 
 from langchain_core.messages import AIMessage
-from langchain_core.output_parsers import BaseGenerationOutputParser, BaseOutputParser
+from langchain_core.output_parsers import (
+    BaseCumulativeTransformOutputParser,
+    BaseGenerationOutputParser,
+    BaseOutputParser,
+)
 from langchain_core.runnables.config import ensure_config
 
 from .._execution import in_workflow
@@ -35,6 +41,20 @@ def _parser(method: Any) -> Any:
     return ainvoke
 
 
+def _stream_parser(method: Any) -> Any:
+    async def whole(self: Any, input: Any, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
+        """A model yields one whole message in a workflow, in which a streaming parser would miss the tool calls."""
+        parts = [each async for each in input]
+        if parts:
+            yield await self.ainvoke(functools.reduce(operator.add, parts), *args, **kwargs)
+
+    @functools.wraps(method)
+    def atransform(*args: Any, **kwargs: Any) -> Any:
+        return (whole if in_workflow() else method)(*args, **kwargs)
+
+    return atransform
+
+
 def _model_node(function: Any) -> Any:
     @functools.wraps(function)
     async def node(*args: Any, **kwargs: Any) -> Any:
@@ -56,6 +76,8 @@ def install() -> None:
     """Sets the hooks."""
     for kind in BaseOutputParser, BaseGenerationOutputParser:
         kind.ainvoke = _parser(kind.ainvoke)  # type: ignore[method-assign]
+    cumulative = BaseCumulativeTransformOutputParser
+    cumulative.atransform = _stream_parser(cumulative.atransform)  # type: ignore[method-assign]
     if importlib.util.find_spec("langchain"):
         factory = vars(importlib.import_module("langchain.agents.factory"))
         plain = factory["RunnableCallable"]

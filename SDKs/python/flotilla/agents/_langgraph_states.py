@@ -28,11 +28,15 @@ class StateCopies:
         commands = [each for each in (result if isinstance(result, list) else [result]) if isinstance(each, Command)]
         updates = [item for each in commands for item in each._update_as_tuples()]
         names = {name for name, _ in updates}
+        carried = [_content(value) for _, value in updates]
         for own, before in self._given:
             after = _content(own)
             changed = {name for name in before | after if before.get(name) != after.get(name)}
             # The tool may have got one member of the state, whose name is unknown here.
-            if changed - names and not any(_content(value) == after for _, value in updates):
+            if changed - names and not any(
+                each == after or all(name in each and each[name] == after.get(name) for name in changed)
+                for each in carried
+            ):
                 raise WrongState(f"tool '{tool}' has changed the state in place; return a Command with the update")
 
 
