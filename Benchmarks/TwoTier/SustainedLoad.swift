@@ -61,7 +61,7 @@ final class SustainedLoad: Sendable {
                 let deadline = ContinuousClock.now + Self.startLimit
                 while state.withLock({ $0.recording }) < count {
                     guard ContinuousClock.now < deadline else {
-                        throw BenchError("\(state.withLock { $0.begun }) of \(count) workflows began")
+                        throw BenchError("\(state.withLock { $0.recording }) of \(count) workflows began")
                     }
                     try await Task.sleep(for: .milliseconds(10))
                 }
