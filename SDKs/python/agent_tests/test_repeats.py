@@ -17,6 +17,7 @@ from flotilla import openai_agents
 from flotilla.agents import update_transcript
 from flotilla.langgraph import checkpointer, tool
 from shops import SHOPS, refusal_of, result_of
+from test_decisions import answer_first
 
 pytestmark = pytest.mark.flotilla
 
@@ -227,3 +228,44 @@ async def test_a_failed_agent_does_not_block_the_payment_of_another_order():
     payments, graph = [], StateGraph(dict).add_node(act).add_edge(START, "act").compile()
     await graphs.result_of_node(body)
     assert payments == ["A", "B"]
+
+
+@pytest.mark.parametrize("action", ["retry", "fork"])
+async def test_a_session_holds_each_call_and_output_once_after_an_intervention(action):
+    @flotilla.step
+    async def flaky() -> None:
+        if errors:
+            raise errors.pop()
+
+    @openai_agents.tool(inline=True)
+    @agents.function_tool(failure_error_function=None)
+    async def late() -> None:
+        await flotilla.agents.approval("late")
+        await flaky()
+
+    @openai_agents.tool
+    @agents.function_tool(needs_approval=action == "fork")
+    async def pay() -> str:
+        return "paid"
+
+    @flotilla.workflow
+    async def chat(script: str) -> None:
+        await openai_agents.run(agent, script, session=openai_agents.session(memory))
+
+    errors, agent = [ConnectionError()], runners.shop(tools=[pay, late])
+    with contextlib.closing(agents.SQLiteSession("ann")) as memory:
+        async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
+            run = await node.start(chat, script := "pay late" if action == "retry" else "pay")
+            while action == "retry" and "tool:pay" not in [each["name"] for each in (await run.describe())["steps"]]:
+                await asyncio.sleep(0.01)
+            await answer_first(run, True)
+            if action == "retry":
+                with pytest.raises(flotilla.RunFailed):
+                    await run.result()
+                await run.retry()
+            await run.result()
+            if action == "fork":
+                with pytest.raises(flotilla.RunFailed, match="already"):
+                    await (await run.fork("tool:pay")).result()
+        kinds = [each["type"] for each in await memory.get_items() if "call_id" in each]
+    assert kinds == ["function_call", "function_call_output"] * len(script.split())

@@ -29,8 +29,9 @@ from .agents import MODEL_RETRY, ApprovalAnswer, ToolCall, _langgraph_hooks, _la
 from .agents._aliases import copied, first_difference
 from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, check_plain_call, refuse, refuse_in_step, request_model
-from .agents._context import own_context
-from .agents._langgraph_nodes import RUNTIME, once
+from .agents._context import encoded_members, own_context
+from .agents._langgraph_nodes import once
+from .agents._langgraph_repeats import RUNTIME, check_start
 from .agents._langgraph_states import StateCopies
 from .agents._langgraph_streams import EMPTY, Tokens, prepared
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
@@ -144,7 +145,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
 
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])
         # A deploy may edit the system prompt of a recorded request. Within one execution, that is another request.
-        recorded = await once(ensure_config(), "model", identity, start, detail=digest([*map(_content, messages)]))
+        detail = digest([self._get_ls_params(**kwargs).get("ls_model_name"), *map(_content, messages)])
+        recorded = await once(ensure_config(), "model", identity, start, detail=detail)
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
         generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]
@@ -241,13 +243,16 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         config = ensure_config(kwargs.get("config"))
         shown = self._filter_injected_args(tool_input) if isinstance(tool_input, dict) else tool_input
         call = ToolCall(kwargs.get("tool_call_id") or "", self.name, to_jsonable_python(shown, fallback=_class_name))
-        identity = digest(call)
+        injected = _injected(tool_input, call)
+        identity = digest([call, injected])
 
         async def start(config: Any) -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
             denied = await denial(call, "invalid" if arguments is None else "inline" if options.inline else "step")
             if denied is not None:
                 return _Denied(denied)
+            if options.at_most_once:
+                check_start(config, call.name, identity, digest([call.arguments, injected]))
             draw = functools.partial(argument_defaults, call.name, arguments or {}, call.arguments)
             with pending_defaults(
                 dict(await once(config, "defaults", identity, lambda _: draw())) if arguments else {}
@@ -270,6 +275,14 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         return positional, named
 
     return _extended(inner, "tool", run, ainvoke, arun, _to_args_and_kwargs)
+
+
+def _injected(input: Any, call: ToolCall) -> dict[str, str]:
+    """Returns the injected data of a direct call, which has no ID to tell it from others."""
+    if call.call_id or not isinstance(input, dict):
+        return {}
+    members = encoded_members({name: item for name, item in input.items() if name not in call.arguments})
+    return {name: data.decode() for name, data in members.items()}
 
 
 def _arguments(tool: BaseTool, input: Any, call: ToolCall) -> dict[str, Any] | None:
@@ -313,7 +326,15 @@ async def _call(
         return _dump(result)
 
     context = getattr(config["configurable"].get(RUNTIME), "context", None)
-    return await call_tool(call, invoke, options, lambda recorded: _shown(_load(recorded)), context, closure=closure)
+    return await call_tool(
+        call,
+        invoke,
+        options,
+        lambda recorded: _shown(_load(recorded)),
+        context,
+        closure=closure,
+        hidden=_injected(input, call),
+    )
 
 
 def _class_name(value: object) -> str:

@@ -44,6 +44,7 @@ from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, check_plain_call, record, refuse, refuse_in_step, request_model
 from .agents._context import own_context
 from .agents._decisions import needs_same_approvals
+from .agents._openai_sessions import DurableSession
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults, with_defaults
 from .agents._replay import count, digest
 from .agents._retries import check_finish, for_model, unfinished
@@ -67,7 +68,7 @@ async def run(agent: Agent[Any], input: Any, *, approval_timeout: Duration | Non
     config = options.pop("run_config", None) or {}
     config = agents.RunConfig(**config) if isinstance(config, dict) else config
     _check_agent(agent, config.model, set())
-    if not isinstance(options.get("session"), _Session | None):
+    if not isinstance(options.get("session"), DurableSession | None):
         refuse("every replay would repeat the writes of this session; wrap it in flotilla.openai_agents.session")
     # An approval starts the runner again, which reads and writes the session in other portions.
     outer = needs_same_approvals.get()
@@ -505,26 +506,4 @@ def session(inner: agents.Session | Callable[[], agents.Session], /) -> agents.S
         refuse("a replay would find this session empty, because it is in memory; give it a file, or use a Transcript")
     if hasattr(opened, "run_compaction"):
         raise TypeError("a compacting session cannot be durable; wrap its underlying session, and compact in a step")
-    return _Session(opened)
-
-
-class _Session(agents.SessionABC):
-    def __init__(self, inner: agents.Session) -> None:
-        self._inner = inner
-        self.session_id, self.session_settings = inner.session_id, getattr(inner, "session_settings", None)
-
-    async def _call(self, method: str, *args: object) -> Any:
-        body = functools.partial(getattr(self._inner, method), *args)
-        return await (record(f"session:{method}", body, Options(), self.session_id) if in_workflow() else body())
-
-    async def get_items(self, limit: int | None = None) -> Any:
-        return await self._call("get_items", limit)
-
-    async def add_items(self, items: list[agents.TResponseInputItem]) -> None:
-        await self._call("add_items", items)
-
-    async def pop_item(self) -> Any:
-        return await self._call("pop_item")
-
-    async def clear_session(self) -> None:
-        await self._call("clear_session")
+    return DurableSession(opened)

@@ -180,12 +180,14 @@ async def call_tool(
     waits: tuple[type[Exception], ...] = (),
     has_stable_id: bool = True,
     closure: object = None,
+    hidden: object = None,
 ) -> Any:
     """Runs a tool between its two events. The exceptions in `waits` suspend it, and are no result.
 
     `closure` is the function of a tool that workflow code has declared.
+    `hidden` has the arguments that readers do not see.
     """
-    identity = call.call_id if has_stable_id else "", digest(call.arguments)
+    identity = call.call_id if has_stable_id else "", digest([call.arguments, hidden] if hidden else call.arguments)
     if len(arguments := _text(call.arguments)) > _SHOWN_MAX:
         call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
 

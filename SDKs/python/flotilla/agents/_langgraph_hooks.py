@@ -16,11 +16,12 @@ from typing import Any
 
 from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.runnables import RunnableWithFallbacks
+from langchain_core.runnables.config import ensure_config
 from langchain_core.runnables.retry import RunnableRetry
 from langchain_core.tracers.context import register_configure_hook
 from langgraph.checkpoint.base.id import uuid6
 from langgraph.checkpoint.memory import InMemorySaver
-from langgraph.errors import GraphInterrupt
+from langgraph.errors import GraphBubbleUp, GraphInterrupt
 from langgraph.pregel import Pregel, _retry
 from langgraph.pregel._loop import AsyncPregelLoop
 from langgraph.pregel._runner import PregelRunner
@@ -31,7 +32,7 @@ from .._execution import in_workflow, running
 from .._workflows import current_run
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
 from ._calls import refuse
-from ._langgraph_nodes import check_retry, interrupted_tasks
+from ._langgraph_repeats import check_retry, failed_tasks, interrupted_tasks, outer_nodes, run_of
 from ._replay import count, local, stable_id
 
 #: The key in the metadata of wrapped models and tools.
@@ -118,6 +119,8 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
     if (execution := running()) and not execution.is_over:
         tasks = interrupted_tasks()
         (tasks.add if isinstance(exception, GraphInterrupt) else tasks.discard)(task.id)
+        has_failed = isinstance(exception, Exception) and not isinstance(exception, GraphBubbleUp)
+        (failed_tasks().add if has_failed else failed_tasks().discard)(task.id)
     _commit(self, task, exception)
 
 
@@ -174,14 +177,18 @@ def _as_agent_run(method: Any) -> Any:
 
 def _as_streamed_agent_run(method: Any) -> Any:
     async def parts(inner: Any) -> AsyncIterator[Any]:
+        before, caller = outer_nodes.get(), ensure_config()
         async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
             while True:
                 # A generator shares its reader's context, and the reader's own calls are no part of the run.
                 with run.entered():
+                    outer_nodes.set((*before, caller) if run_of(caller) else before)
                     try:
                         part = await anext(inner)
                     except StopAsyncIteration:
                         break
+                    finally:
+                        outer_nodes.set(before)
                 yield part
 
     @functools.wraps(method)

@@ -1,6 +1,7 @@
 """Remembers the calls of a node, because LangGraph runs a whole node again after an interrupt or for a retry."""
 
 import asyncio
+import bisect
 import collections
 import dataclasses
 import functools
@@ -11,15 +12,17 @@ from typing import Any
 
 from langgraph.errors import GraphBubbleUp
 
-from .._execution import required
+from .._execution import in_workflow, required
 from ..errors import WrongState
 from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
-from ._replay import local
+from ._langgraph_repeats import failed_tasks, interrupted_tasks, run_of
+from ._replay import count, local
 
-RUNTIME = "__pregel_runtime"
 _SCRATCHPAD = "__pregel_scratchpad"
 _COUNTERS = ("interrupt_counter", "call_counter", "subgraph_counter")
+#: Other code may keep the loop busy until a remembered call returns.
+_YIELDS_MAX = 1_000
 
 #: The enclosing inline tool. Its calls are counted apart, since they are skipped with it.
 _parent: ContextVar[object] = ContextVar("flotilla.parent", default=None)
@@ -28,8 +31,8 @@ _parent: ContextVar[object] = ContextVar("flotilla.parent", default=None)
 @dataclasses.dataclass
 class _Call:
     task: asyncio.Task[Any]
-    #: The counters by which LangGraph has numbered the call's interrupts, tasks and subgraphs.
-    drawn: list[str]
+    #: The numbers that LangGraph has given the call's interrupts, tasks and subgraphs, with their counters.
+    drawn: list[tuple[str, int]]
     #: The places of the calling task, which tell equal calls of parallel branches apart.
     places: tuple[int, ...]
     #: A digest of all messages of a model request. Its key leaves out the system prompt.
@@ -41,7 +44,18 @@ class _Call:
     is_handled: bool = False
     #: Whether the node has called a tool after this call.
     precedes_tool: bool = False
+    #: The number of calls that had ended before it.
+    rank: int | None = None
     _unchanged: tuple[Any, ...] = ()
+
+    def note_end(self, _: object) -> None:
+        if in_workflow():
+            self.rank = count("ended calls")
+
+    def skip_numbers(self, config: Any) -> None:
+        """The next interrupt would otherwise get the answer to one of this call."""
+        for name, _ in self.drawn:
+            getattr(config["configurable"][_SCRATCHPAD], name)()
 
     async def result(self) -> Any:
         """Later runs of the node get a tool's result as it was before the first run changed it."""
@@ -66,43 +80,36 @@ class _Call:
         return self.task.cancelled() or isinstance(self.task.exception(), GraphBubbleUp)
 
 
-def interrupted_tasks() -> set[str]:
-    """Returns the IDs of the nodes' tasks whose latest run has ended with an interrupt."""
-    return local("interrupted tasks", set)
+class _Remembered:
+    """Ends remembered calls in their first order, because LangGraph numbers interrupts and subgraphs by arrival."""
 
+    def __init__(self) -> None:
+        self._loop = required("a node")
+        self._waiting: list[tuple[int, asyncio.Future[None]]] = []
 
-def _unrepeatable() -> set[str]:
-    """Returns the namespaces of the tasks that have called an at-most-once tool."""
-    return local("unrepeatable tasks", set)
+    def turn(self, rank: int) -> asyncio.Future[None]:
+        if not self._waiting:
+            self._loop.call_soon(self._release, 0)
+        bisect.insort(self._waiting, (rank, future := self._loop.create_future()), key=lambda each: each[0])
+        return future
 
-
-def check_retry(config: Any) -> None:
-    """Precedes a node's retry, which starts its nested graphs from the beginning."""
-    prefix = config["configurable"].get("checkpoint_ns", "") + "|"
-    if any(each.startswith(prefix) for each in _unrepeatable()):
-        raise WrongState("a node cannot be retried, because its nested graph has called an at-most-once tool")
-
-
-def _check_replaced(config: Any, run: Any, name: str, identity: str) -> None:
-    """An update of the state replaces an interrupted task with one that knows none of its calls."""
-    facts = config["metadata"]
-    key = "callers", config["configurable"].get("thread_id"), facts.get("langgraph_node"), identity
-    (callers := local(key, dict[str, object]))[run.task_id] = step = facts.get("langgraph_step")
-    with noting():
-        if any(task in interrupted_tasks() and other != step for task, other in callers.items()):
-            raise WrongState(
-                f"an interrupted node starts over, and would repeat at-most-once tool '{name}'; "
-                "pass the new state as Command(resume=..., update=...)"
-            )
+    def _release(self, yields: int) -> None:
+        """Waits until every branch has reached its next call."""
+        if not self._loop._ready or yields == _YIELDS_MAX:
+            future, yields = self._waiting.pop(0)[1], 0
+            if not future.done():
+                future.set_result(None)
+        if self._waiting:
+            self._loop.call_soon(self._release, yields + 1)
 
 
 class _Node:
     def __init__(self) -> None:
         #: An inline tool of an earlier run may still make calls.
         self._runs: list[tuple[object, dict[object, set[int]]]] = []
-        self.calls: dict[object, _Call] = {}
+        self.calls: dict[tuple[object, int], _Call] = {}
         #: The model requests that neither a tool's result nor an interrupt has followed.
-        self.unused: list[object] = []
+        self.unused: list[tuple[object, int]] = []
 
     def taken(self, run: Any) -> dict[object, set[int]]:
         """Returns a run's occurrences of each call. LangGraph makes a new `ExecutionInfo` whenever it starts a node."""
@@ -111,7 +118,7 @@ class _Node:
                 return taken
         # Another answer would repeat a tool that is still running, or that has finished unseen.
         is_used = any(not each.task.done() or each.has_finished_unseen for each in self.calls.values() if each.is_tool)
-        if run.node_attempt > 1 and not is_used:
+        if (run.node_attempt > 1 or run.task_id in failed_tasks()) and not is_used:
             # The node may have failed because of these answers.
             for slot in self.unused:
                 self.calls.pop(slot, None)
@@ -132,10 +139,15 @@ class _Node:
         return max(known, key=lambda index: (self.calls[key, index].detail == detail, likeness(index)), default=first)
 
 
-def _noting_counters(config: Any, drawn: list[str]) -> Any:
-    def draw(name: str) -> Any:
-        drawn.append(name)
-        return getattr(pad, name)()
+def _noting_counters(config: Any, drawn: list[tuple[str, int]]) -> Any:
+    """Hands out the numbers in `drawn` first, and adds later ones to it."""
+    kept = {name: [number for each, number in drawn if each == name] for name in _COUNTERS}
+
+    def draw(name: str) -> int:
+        if kept[name]:
+            return kept[name].pop(0)
+        drawn.append((name, getattr(pad, name)()))
+        return drawn[-1][1]
 
     pad = config["configurable"][_SCRATCHPAD]
     noting = dataclasses.replace(pad, **{name: functools.partial(draw, name) for name in _COUNTERS})
@@ -153,19 +165,16 @@ async def once(
 ) -> Any:
     """Calls `start` with a config, unless an earlier run of the node has made this occurrence of the call."""
     proceed()
-    run = getattr(config["configurable"].get(RUNTIME), "execution_info", None)
+    run = run_of(config)
     if run is None or _SCRATCHPAD not in config["configurable"]:
         return await start(config)
-    if not repeats_failure:
-        _unrepeatable().add(run.checkpoint_ns)
-        _check_replaced(config, run, name, identity)
     node = local(("node", run.checkpoint_ns, run.task_id), _Node)
     key, branch = (_parent.get(), kind, identity), required("a node").branch()
     taken = node.taken(run)[key]
     slot = key, node.occurrence(key, taken, branch.places, detail)
     failed = [each for index in range(slot[1]) if (each := node.calls.get((key, index))) and each.has_failed]
     taken.add(slot[1])
-    drawn: list[str] = []
+    drawn: list[tuple[str, int]] = []
     started: list[asyncio.Task[Any]] = []
 
     async def call() -> Any:
@@ -189,25 +198,30 @@ async def once(
     if known and known.detail != detail:
         if known.precedes_tool and not known.has_failed:
             raise WrongState(
-                "a node runs again with another system prompt, so the model could repeat its tool calls; "
+                "a node runs again with another system prompt or model, which could repeat its tool calls; "
                 "build the prompt in an earlier node"
             )
         known = None
-    for each in node.calls.values() if kind == "tool" and known is None else ():
-        each.precedes_tool = True
+    for (other, index), each in node.calls.items() if kind == "tool" else ():
+        each.precedes_tool |= index in node.taken(run)[other]
     if known and known.has_failed and not known.was_stopped and run.node_attempt == 1:
         # The answer to an interrupt is no retry.
         repeats_failure = repeats_failure and run.task_id not in interrupted_tasks()
     if known is None or (repeats_failure and known.has_failed and not known.is_handled):
+        if known and known.was_stopped and run.node_attempt == 1:
+            # Parallel calls may draw in another order this time.
+            known.skip_numbers(config)
+            drawn += known.drawn
         known = node.calls[slot] = _Call(
             asyncio.create_task(call()), drawn, branch.places, detail, kind == "tool", started
         )
+        known.task.add_done_callback(known.note_end)
         # The next run lacks this task, and must have the same places.
         branch.children -= 1
         if kind == "model":
             node.unused.append(slot)
     else:
-        # The next interrupt would otherwise get the answer to a skipped one.
-        for name in known.drawn:
-            getattr(config["configurable"][_SCRATCHPAD], name)()
+        known.skip_numbers(config)
+        if known.rank is not None:
+            await local("remembered calls", _Remembered).turn(known.rank)
     return await known.result()

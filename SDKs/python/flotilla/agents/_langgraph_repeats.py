@@ -1,0 +1,77 @@
+"""Refuses an at-most-once tool where LangGraph starts its node over as a new task, which remembers no call."""
+
+from contextvars import ContextVar
+from typing import Any
+
+from ..errors import WrongState
+from ._agent_runs import noting
+from ._replay import local
+
+RUNTIME = "__pregel_runtime"
+
+#: The configs of the nodes that run the current graph, from the outermost.
+outer_nodes: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.outer_nodes", default=())
+
+
+def run_of(config: Any) -> Any:
+    """Returns the `ExecutionInfo` of a config's node, or None."""
+    return getattr(config["configurable"].get(RUNTIME), "execution_info", None)
+
+
+def failed_tasks() -> set[str]:
+    """Returns the IDs of the nodes' tasks whose latest run has raised an error."""
+    return local("failed tasks", set)
+
+
+def interrupted_tasks() -> set[str]:
+    """Returns the IDs of the nodes' tasks whose latest run has ended with an interrupt."""
+    return local("interrupted tasks", set)
+
+
+def _unrepeatable() -> set[str]:
+    """Returns the namespaces of the tasks that have called an at-most-once tool."""
+    return local("unrepeatable tasks", set)
+
+
+def check_retry(config: Any) -> None:
+    """Precedes a node's retry, which starts its nested graphs from the beginning."""
+    prefix = config["configurable"].get("checkpoint_ns", "") + "|"
+    if any(each.startswith(prefix) for each in _unrepeatable()):
+        raise WrongState("a node cannot be retried, because its nested graph has called an at-most-once tool")
+
+
+def _check_replaced(config: Any, run: Any, name: str, identity: str) -> None:
+    """An update of the state replaces an interrupted task with one that knows none of its calls."""
+    facts = config["metadata"]
+    key = "callers", config["configurable"].get("thread_id"), facts.get("langgraph_node"), identity
+    (callers := local(key, dict[str, object]))[run.task_id] = step = facts.get("langgraph_step")
+    if any(task in interrupted_tasks() and other != step for task, other in callers.items()):
+        raise WrongState(
+            f"an interrupted node starts over, and would repeat at-most-once tool '{name}'; "
+            "pass the new state as Command(resume=..., update=...)"
+        )
+
+
+def _check_nested(config: Any, name: str, arguments: str) -> None:
+    """A nested graph continues after an interrupt only if it shares the checkpoints of the graph around it."""
+    own, step = config["configurable"], config["metadata"].get("langgraph_step", 0)
+    graph = own.get("checkpoint_ns", "").rpartition("|")[0]
+    for outer in outer_nodes.get():
+        is_saved = own.get("__pregel_checkpointer") and own.get("thread_id") == outer["configurable"].get("thread_id")
+        calls = local(("nested calls", run_of(outer).task_id, name, arguments), list[tuple[object, str, int]])
+        earlier = [(place, at) for run, place, at in calls if run is not run_of(outer)]
+        if any(not is_saved or (place == graph and step <= at) for place, at in earlier):
+            raise WrongState(
+                f"a node runs again, and its nested graph would repeat at-most-once tool '{name}'; "
+                "let that graph inherit the checkpointer and the thread, or move it to a node of its own"
+            )
+        calls.append((run_of(outer), graph, step))
+
+
+def check_start(config: Any, name: str, identity: str, arguments: str) -> None:
+    """Precedes a call of an at-most-once tool that its node does not remember."""
+    if (run := run_of(config)) is not None:
+        _unrepeatable().add(run.checkpoint_ns)
+        with noting():
+            _check_replaced(config, run, name, identity)
+            _check_nested(config, name, arguments)
