@@ -9,9 +9,6 @@ from ._codec import Codec
 from ._encoding import options
 from ._execution import required
 from ._typing import JSON, TypeForm, Value
-from .errors import ResultTooLarge
-
-_APPENDED_BYTES_MAX = 3 << 20
 
 
 class Transcript(Generic[Value]):
@@ -30,11 +27,8 @@ class Transcript(Generic[Value]):
         await self._call("append", self._payload(list(items)))
 
     async def _replace(self, items: list[Value]) -> None:
-        """Keeps the present items if the new ones do not encode, or exceed an execution's limit."""
-        if len(payload := self._payload(items)) > _APPENDED_BYTES_MAX:
-            raise ResultTooLarge(f"transcript '{self.name}' cannot be replaced with over 3 MiB; keep fewer items")
-        await self.clear()
-        await self._call("append", payload)
+        """Keeps the present items if the new ones do not encode, or exceed a limit."""
+        await self._call("replace", self._payload(items))
 
     def _payload(self, added: list[Value]) -> bytes:
         codec = self._codec

@@ -91,14 +91,15 @@ extension HostedExecution {
     }
 
     private func transcript(_ call: Frame) throws -> [UInt8] {
-        switch try call.options("action").text("action") {
+        let action = try call.options("action").text("action")
+        switch action {
         case "read": return try execution.transcript(call.name).bytes
         case "clear": try execution.clearTranscript(call.name)
-        case "append":
+        case "append", "replace":
             let list = try call.value
             guard list.bytes.first == UInt8(ascii: "[") else { throw FrameOptions.invalid("the items must be a list") }
-            try execution.append(list.elements, toTranscript: call.name)
-        default: throw FrameOptions.invalid("action must be read, append or clear")
+            try execution.append(list.elements, toTranscript: call.name, clearing: action == "replace")
+        default: throw FrameOptions.invalid("action must be read, append, replace or clear")
         }
         return []
     }

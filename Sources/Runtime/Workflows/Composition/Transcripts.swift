@@ -62,23 +62,28 @@ extension RunExecution {
         return .array(state.withLock { $0.transcripts[key] }.map { $0.inherited + $0.appended } ?? [])
     }
 
-    package func append(_ items: [JSONText], toTranscript name: String) throws {
+    /// With `clearing`, the items replace the present ones. A refusal changes nothing.
+    package func append(_ items: [JSONText], toTranscript name: String, clearing: Bool = false) throws {
         let (key, bytes) = (try openTranscript(name), items.reduce(0) { $0 + $1.bytes.count + 1 })
         try state.withLock { state in
-            let appended = state.transcripts.values.reduce(bytes) { $0 + $1.appendedBytes }
+            var (appended, inherited) = (bytes, 0)
+            for (other, transcript) in state.transcripts where !clearing || other != key {
+                appended += transcript.appendedBytes
+                inherited += transcript.inheritedBytes
+            }
             guard appended <= TranscriptState.appendedBytesMax else {
                 throw WorkflowError(
                     .resultTooLarge,
                     "one execution can append \(TranscriptState.appendedBytesMax) bytes to its transcripts; continue as new sooner"
                 )
             }
-            guard state.transcripts.values.reduce(appended, { $0 + $1.inheritedBytes }) <= TranscriptState.bytesMax
-            else {
+            guard appended + inherited <= TranscriptState.bytesMax else {
                 throw WorkflowError(
                     .resultTooLarge,
                     "the run's transcripts would exceed \(TranscriptState.bytesMax) bytes; clear one, and append a summary"
                 )
             }
+            if clearing { state.transcripts[key] = TranscriptState(isCleared: true) }
             state.transcripts[key, default: TranscriptState()].appended += items
             state.transcripts[key]?.appendedBytes += bytes
         }
