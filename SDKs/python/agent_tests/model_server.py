@@ -30,6 +30,8 @@ class ModelServer(ThreadingHTTPServer):
         self.unfinished = 0
         #: The last bytes of those streams.
         self.tail = b""
+        #: The error codes with which the next streams of the Responses API fail.
+        self.codes: list[str] = []
         #: The next streamed answer stops after its first word, until the client goes away.
         self.stalls = False
         #: The connection of that answer.
@@ -121,6 +123,9 @@ class _Handler(BaseHTTPRequestHandler):
         events.insert(0, {"type": "response.created", "response": response | {"status": "in_progress", "output": []}})
         if self.server.unfinished:
             self.server.unfinished -= 1
+        elif self.server.codes:
+            failure = {"status": "failed", "error": {"code": self.server.codes.pop(0), "message": "no"}}
+            events.append({"type": "response.failed", "response": response | failure})
         else:
             events.append({"type": "response.completed", "response": response})
         for number, event in enumerate(events):

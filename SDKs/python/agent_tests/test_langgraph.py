@@ -391,15 +391,3 @@ async def test_an_artifact_keeps_its_documents() -> None:
         return (await search.ainvoke({})).artifact[0].page_content
 
     assert await result_of(ask) == "kettle"
-
-
-async def test_a_resumed_node_cannot_change_its_system_prompt_after_a_tool_call(pay: Any, server: ModelServer) -> None:
-    async def body() -> None:
-        answer = await bound.ainvoke([("system", str(await flotilla.uuid())), ("user", "pay")])
-        await pay.ainvoke(answer.tool_calls[0])
-        confirm()
-
-    bound = chat().bind_tools([pay])
-    with pytest.raises(flotilla.RunFailed, match="could repeat"):
-        await result_of_node(body)
-    assert len(server.requests) == 1

@@ -1,6 +1,7 @@
 """Values that a framework parses in workflow code, and whose classes draw defaults."""
 
 import dataclasses
+import itertools
 import uuid
 
 import pytest
@@ -100,3 +101,11 @@ async def test_the_arguments_of_an_inline_tool_keep_their_defaults_in_a_replay(n
     server.replies[1][0]["tool_calls"][0]["id"] = "other"
     assert await result_of(SHOPS[name](pay, inline=True), "pay") == "Done: none, none"
     check(seen)
+
+
+async def test_a_default_that_was_drawn_as_zero_stays_zero(server):
+    class Ticket(BaseModel):
+        number: int = Field(default_factory=itertools.count().__next__)
+
+    server.replies = [(call_of("final_result", "{}"), "")]
+    assert await result_of(typed.output(typed.shop(output_type=Ticket)), "hi") == {"number": 0}

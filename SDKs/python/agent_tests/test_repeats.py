@@ -16,6 +16,7 @@ import test_openai_agents as runners
 from flotilla import openai_agents
 from flotilla.agents import update_transcript
 from flotilla.langgraph import checkpointer, tool
+from model_server import call_of
 from shops import SHOPS, refusal_of, result_of
 from test_decisions import answer_first
 
@@ -179,11 +180,13 @@ async def test_a_session_in_the_workflows_memory_is_refused():
     assert "in memory" in await refusal_of(shop)
 
 
-async def test_a_transcript_keeps_its_items_if_their_replacement_is_too_large():
+@pytest.mark.parametrize("elsewhere", [0, 2])
+async def test_a_transcript_keeps_its_items_if_their_replacement_is_too_large(elsewhere):
     async def shop(_):
+        await flotilla.Transcript("other").append(*["x" * 2**20] * elsewhere)
         await (transcript := flotilla.Transcript("chat")).append("kept")
         with pytest.raises(flotilla.ResultTooLarge):
-            await update_transcript(transcript, ["x" * 2**20] * 3)
+            await update_transcript(transcript, ["x" * 2**20] * (3 - elsewhere))
         return await transcript.read()
 
     assert await result_of(shop) == ["kept"]
@@ -269,3 +272,39 @@ async def test_a_session_holds_each_call_and_output_once_after_an_intervention(a
                     await (await run.fork("tool:pay")).result()
         kinds = [each["type"] for each in await memory.get_items() if "call_id" in each]
     assert kinds == ["function_call", "function_call_output"] * len(script.split())
+
+
+async def test_a_session_keeps_the_text_of_a_response_whose_tool_needed_a_retry(server):
+    @flotilla.step
+    async def flaky() -> None:
+        if errors:
+            raise errors.pop()
+
+    @openai_agents.tool(inline=True)
+    @agents.function_tool(failure_error_function=None)
+    async def late() -> None:
+        await flotilla.agents.approval("late")
+        await flaky()
+
+    @openai_agents.tool
+    async def pay() -> str:
+        return "paid"
+
+    @flotilla.workflow
+    async def chat() -> None:
+        await openai_agents.run(agent, "hi", session=openai_agents.session(memory))
+
+    calls = [call_of(name, "{}")["tool_calls"][0] | {"index": n, "id": name} for n, name in enumerate(["pay", "late"])]
+    server.replies = [({"content": "I will pay.", "tool_calls": calls}, "tool_calls")]
+    errors, agent = [ConnectionError()], runners.shop("quiet", tools=[pay, late])
+    with contextlib.closing(agents.SQLiteSession("ann")) as memory:
+        async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
+            run = await node.start(chat)
+            while "tool:pay" not in [each["name"] for each in (await run.describe())["steps"]]:
+                await asyncio.sleep(0.01)
+            await answer_first(run, True)
+            with pytest.raises(flotilla.RunFailed):
+                await run.result()
+            await run.retry()
+            await run.result()
+        assert str(await memory.get_items()).count("I will pay.") == 1

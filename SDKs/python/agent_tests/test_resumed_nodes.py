@@ -5,13 +5,15 @@ import contextlib
 from typing import Annotated
 
 import pytest
+from langchain.agents import create_agent
 from langchain_core.tools import InjectedToolArg
 from langgraph.graph import START, StateGraph
-from langgraph.types import Command
+from langgraph.types import Command, TimeoutPolicy
 
 import flotilla
 from flotilla.langgraph import checkpointer, tool
-from shops import result_of
+from model_server import call_of
+from shops import reason_for_pause, refusal_of, result_of
 from test_langgraph import THREAD, chat, confirm, output, result_of_node
 from test_repeats import Bank
 
@@ -84,3 +86,147 @@ async def test_a_failed_node_asks_the_model_again_when_its_graph_continues(serve
     server.replies = [({"content": "many"}, "stop"), ({"content": "7"}, "stop")]
     model, graph = chat(), graph_of(node, checkpointer())
     assert await result_of(shop) == {"number": 7}
+
+
+@pytest.fixture
+def payments():
+    return []
+
+
+@pytest.fixture
+def pay(payments):
+    @tool(at_most_once=True)
+    async def pay(order: str, user: Annotated[str, InjectedToolArg] = "") -> str:
+        """Pays."""
+        payments.append(order + user)
+        return "paid"
+
+    return pay
+
+
+@pytest.mark.parametrize("is_one_node", [True, False])
+async def test_an_update_of_the_state_does_not_pay_again_for_a_new_call(pay, payments, is_one_node):
+    async def node(state):
+        await pay.ainvoke((await bound.ainvoke("pay")).tool_calls[0])
+        confirm()
+
+    async def shop(script):
+        state = await graph.ainvoke({"messages": [("user", script)]}, THREAD)
+        await graph.aupdate_state(THREAD, {"messages": state["messages"][:2]})
+        await graph.ainvoke(Command(resume="yes"), THREAD)
+
+    agent = create_agent(chat(), [pay, tool(confirm, inline=True)], checkpointer=checkpointer())
+    bound, graph = chat().bind_tools([pay]), graph_of(node, checkpointer()) if is_one_node else agent
+    with pytest.raises(flotilla.RunFailed, match="at-most-once"):
+        await result_of(shop, "pay confirm")
+    assert payments == ["A1"]
+
+
+async def test_a_new_input_may_pay_after_an_update_of_the_state(pay, payments):
+    async def shop(script):
+        await agent.ainvoke({"messages": [("user", script)]}, THREAD)
+        await agent.aupdate_state(THREAD, {"messages": [("assistant", "Never mind.")]}, as_node="model")
+        await output(agent)("pay")
+
+    agent = create_agent(chat(), [pay, tool(confirm, inline=True)], checkpointer=checkpointer())
+    await result_of(shop, "pay confirm")
+    assert payments == ["A1", "A1"]
+
+
+async def test_a_changed_injected_argument_does_not_pay_again(pay, payments):
+    async def body():
+        await pay.ainvoke({"order": "A", "user": users.pop()})
+        confirm()
+
+    users = ["bob", "ann"]
+    with pytest.raises(flotilla.RunFailed, match="injected"):
+        await result_of_node(body)
+    assert payments == ["Aann"]
+
+
+async def test_a_branch_may_pay_for_another_user_after_its_interrupt(pay, payments):
+    async def late():
+        confirm()
+        await pay.ainvoke({"order": "A", "user": "bob"})
+
+    await result_of_node(lambda: gathered(late(), pay.ainvoke({"order": "A", "user": "ann"})))
+    assert payments == ["Aann", "Abob"]
+
+
+async def gathered(*branches):
+    for each in await asyncio.gather(*branches, return_exceptions=True):
+        if isinstance(each, BaseException):
+            raise each
+
+
+async def test_a_nested_agent_does_not_pay_again_with_other_arguments(pay, payments, server):
+    async def body():
+        await agent.ainvoke({"messages": [("user", "pay")]})
+        confirm()
+
+    agent, done = create_agent(chat(), [pay], checkpointer=False), ({"content": "ok"}, "stop")
+    server.replies = [(call_of("pay", '{"order":"A"}'), ""), done, (call_of("pay", '{"order":"a"}'), ""), done]
+    with pytest.raises(flotilla.RunFailed, match="at-most-once"):
+        await result_of_node(body)
+    assert payments == ["A"]
+
+
+async def test_a_new_request_leaves_another_branch_its_answer(pay, payments, server):
+    async def summarize():
+        confirm()
+        await model.ainvoke([("system", "summarize"), ("user", "pay")])
+
+    async def act():
+        await pay.ainvoke((await bound.ainvoke([("system", "act"), ("user", "pay")])).tool_calls[0])
+
+    bound = (model := chat()).bind_tools([pay])
+    await result_of_node(lambda: gathered(summarize(), act()))
+    assert (len(server.requests), payments) == (2, ["A1"])
+
+
+async def test_an_idle_timeout_is_refused_because_it_cannot_see_a_steps_progress():
+    async def node(state):
+        await model.ainvoke("hi")
+
+    model = chat()
+    builder = StateGraph(dict).add_node(node, timeout=TimeoutPolicy(idle_timeout=3))
+    assert "idle_timeout" in await refusal_of(output(builder.add_edge(START, "node").compile()))
+
+
+async def test_the_answer_to_an_interrupt_whose_id_a_deploy_has_changed_waits_for_the_rollback(caplog):
+    def ask(state):
+        return {"answer": confirm()}
+
+    @flotilla.workflow
+    async def review() -> str:
+        graph = deployed[-1]
+        await flotilla.emit((await graph.ainvoke({}, THREAD))["__interrupt__"][0].id)
+        return (await graph.ainvoke(Command(resume={await answers.receive(): "yes"}), THREAD)).get("answer", "lost")
+
+    longer = StateGraph(dict).add_sequence([("added", lambda state: state), ("node", ask)]).add_edge(START, "added")
+    answers, deployed = flotilla.Signal("answer", str), [graph_of(ask, checkpointer())]
+    async with asyncio.timeout(30), flotilla.Node([review], memory=True) as node:
+        run = await node.start(review)
+        async with contextlib.aclosing(run.stream()) as stream:
+            id = (await anext(stream)).value
+        await run.pause()
+        deployed.append(longer.compile(checkpointer()))
+        await run.signal(answers, id)
+        await run.resume()
+        assert "interrupt" in await reason_for_pause(run)
+        deployed.pop()
+        await run.resume()
+        assert await run.result() == "yes"
+    caplog.clear()
+
+
+async def test_a_resumed_node_cannot_change_its_system_prompt_after_a_tool_call(pay, payments):
+    async def body():
+        answer = await bound.ainvoke([("system", str(await flotilla.uuid())), ("user", "pay")])
+        await pay.ainvoke(answer.tool_calls[0])
+        confirm()
+
+    bound = chat().bind_tools([pay])
+    with pytest.raises(flotilla.RunFailed, match="could repeat"):
+        await result_of_node(body)
+    assert payments == ["A1"]

@@ -19,6 +19,7 @@ from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 from langgraph.errors import GraphBubbleUp
 from langgraph.prebuilt import ToolRuntime
+from langgraph.types import Command
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
@@ -33,7 +34,7 @@ from .agents._context import encoded_members, own_context
 from .agents._langgraph_nodes import once
 from .agents._langgraph_repeats import RUNTIME, check_start
 from .agents._langgraph_states import StateCopies
-from .agents._langgraph_streams import EMPTY, Tokens, prepared
+from .agents._langgraph_streams import EMPTY, Tokens, is_hidden, prepared, withheld_answers
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model
@@ -113,13 +114,14 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
             return await base._agenerate_with_cache(self, messages, stop, run_manager, **kwargs)
         schema: Any = kwargs.get("response_format")
         is_typed = hasattr(schema, "model_validate_json")
+        is_live = stream and not is_hidden({"callbacks": run_manager})
 
         async def request() -> Any:
             _detach(None)
             async with text_writer() as write:
                 tokens = Tokens(write)
                 # langchain-openai warns about each structured answer that it streams.
-                handlers: list[Any] = [tokens] if stream and "response_format" not in kwargs else []
+                handlers: list[Any] = [tokens] if is_live and "response_format" not in kwargs else []
                 manager = AsyncCallbackManagerForLLMRun(run_id=uuid.uuid4(), handlers=handlers, inheritable_handlers=[])
                 try:
                     result = await base._agenerate_with_cache(prepared(self), messages, stop, manager, **kwargs)
@@ -129,14 +131,16 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                     raise
                 check_finish(result.generations[0].message.response_metadata.get("finish_reason"))
                 tokens.correct(result.generations[0].message)
-                if stream and not tokens.has_streamed:
+                if is_live and not tokens.has_streamed:
                     write(result.generations[0].text)
             for each in result.generations if is_typed else ():
                 # A dump of the model need not validate to the same value.
                 if isinstance(each.message.additional_kwargs.get("parsed"), BaseModel):
                     each.message.additional_kwargs["parsed"] = parsed(each.text)
             answers = [message_to_dict(each.message) for each in result.generations]
-            return to_jsonable_python({"messages": answers, "details": result.llm_output})
+            # A replay emits the same text, even if a deploy has added or removed the middleware.
+            withheld = {"isWithheld": True} if stream and not is_live else {}
+            return to_jsonable_python({"messages": answers, "details": result.llm_output} | withheld)
 
         async def start(config: object) -> Any:
             answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
@@ -150,6 +154,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
         generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]
+        if "isWithheld" in recorded:
+            withheld_answers().add(generations[0].message.id)
         for each in generations if is_typed else ():
             if (extra := each.message.additional_kwargs).get("parsed") is not None:
                 extra["parsed"] = await _langgraph_outputs.with_defaults(_validated(schema, each.text), each.text)
@@ -179,6 +185,7 @@ def tool(
     retry: Retry | None = None,
     at_most_once: bool = False,
     inline: bool = False,
+    stream: bool = True,
     needs_approval: bool = False,
     approval_timeout: Duration | None = None,
 ) -> BaseTool: ...
@@ -188,6 +195,7 @@ def tool(
     retry: Retry | None = None,
     at_most_once: bool = False,
     inline: bool = False,
+    stream: bool = True,
     needs_approval: bool = False,
     approval_timeout: Duration | None = None,
 ) -> Callable[[BaseTool | Callable[..., Any]], BaseTool]: ...
@@ -198,11 +206,13 @@ def tool(
     retry: Retry | None = None,
     at_most_once: bool = False,
     inline: bool = False,
+    stream: bool = True,
     needs_approval: bool = False,
     approval_timeout: Duration | None = None,
 ) -> Any:
     """Returns a tool whose calls are steps. An `inline` tool is workflow code, and may wait or call `interrupt`."""
-    wrap = functools.partial(_durable_tool, Options(retry, at_most_once, inline), needs_approval, approval_timeout)
+    options = Options(retry, at_most_once, inline, stream)
+    wrap = functools.partial(_durable_tool, options, needs_approval, approval_timeout)
     return wrap if inner is None else wrap(inner)
 
 
@@ -245,6 +255,7 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         call = ToolCall(kwargs.get("tool_call_id") or "", self.name, to_jsonable_python(shown, fallback=_class_name))
         injected = _injected(tool_input, call)
         identity = digest([call, injected])
+        own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
         async def start(config: Any) -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
@@ -252,16 +263,18 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
             if denied is not None:
                 return _Denied(denied)
             if options.at_most_once:
-                check_start(config, call.name, identity, digest([call.arguments, injected]))
+                check_start(config, call.name, identity)
             draw = functools.partial(argument_defaults, call.name, arguments or {}, call.arguments)
             with pending_defaults(
                 dict(await once(config, "defaults", identity, lambda _: draw())) if arguments else {}
             ):
-                return await _call(call, execute, tool_input, options, config, closure)
+                return await _call(call, execute, tool_input, own, config, closure)
 
         answer = await once(config, "approval", identity, lambda _: approve(call, timeout)) if needs_approval else None
         if answer is None or answer.approved:
-            outcome = await once(config, "tool", identity, start, not options.at_most_once, name=call.name)
+            # Other injected data make another call, which must not take the place of an at-most-once one.
+            key, detail = (digest(call), identity) if options.at_most_once else (identity, "")
+            outcome = await once(config, "tool", key, start, not options.at_most_once, detail, call.name)
             answer = outcome.answer if isinstance(outcome, _Denied) else None
         if answer is not None:
             if kwargs.get("tool_call_id") is None:
@@ -342,6 +355,9 @@ def _class_name(value: object) -> str:
 
 
 def _shown(result: object) -> tuple[object, bool]:
+    if isinstance(result, Command) and isinstance(result.update, dict):
+        messages = result.update.get("messages")
+        result = messages[-1] if isinstance(messages, list) and messages else result
     if isinstance(result, ToolMessage):
         return result.content, result.status == "error"
     return result if isinstance(result, str) else _class_name(result), False

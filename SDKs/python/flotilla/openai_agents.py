@@ -6,19 +6,19 @@ import copy
 import dataclasses
 import functools
 import json
+import re
 import typing
 from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 import agents
 from agents import Agent, FunctionTool, Model, ModelResponse, RunResult, Usage
 from agents.function_schema import FuncSchema, function_schema
-from agents.mcp import MCPServer
 from agents.models.chatcmpl_stream_handler import ChatCmplStreamHandler
 from agents.models.fake_id import FAKE_RESPONSES_ID
 from agents.run import AgentRunner
-from agents.run_internal import tool_execution, turn_resolution
+from agents.run_internal import agent_runner_helpers, run_loop, tool_execution, turn_preparation, turn_resolution
 from agents.tool import (
     _FailureHandlingFunctionToolInvoker,
     _FunctionToolInvocationResult,
@@ -37,25 +37,24 @@ from ._execution import in_workflow
 from ._guard import allow_io
 from ._logging import is_replaying
 from ._steps import Retry
-from ._workflows import current_run
 from .agents import MODEL_RETRY, ToolCall, text_writer
-from .agents._agent_runs import agent_run, interrupted
+from .agents._agent_runs import agent_run
 from .agents._approvals import approve, denial
-from .agents._calls import Options, call_tool, check_plain_call, record, refuse, refuse_in_step, request_model
+from .agents._calls import Options, call_tool, check_plain_call, refuse, refuse_in_step, request_model
 from .agents._context import own_context
 from .agents._decisions import needs_same_approvals
+from .agents._openai_mcp import DURABLE, mcp_server
 from .agents._openai_sessions import DurableSession
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults, with_defaults
-from .agents._replay import count, digest
+from .agents._replay import digest
 from .agents._retries import check_finish, for_model, unfinished
-from .errors import FlotillaError, InvalidInput, WorkflowCodeError
+from .errors import FlotillaError, WorkflowCodeError
 
 __all__ = ["mcp_server", "model", "run", "session", "tool"]
 
-S = TypeVar("S", bound=MCPServer)
-
 _USAGE = TypeAdapter(Usage)
-_DURABLE = "_flotilla_is_durable"
+#: The SDK keeps only the text of the error with which a stream of the Responses API ends.
+_SERVER_FAILURE = re.compile(r"terminal event .*\bcode='?(server_error|server_is_overloaded|rate_limit_exceeded)\b")
 _LOCAL_TOOLS = (agents.ComputerTool, agents.CustomTool, agents.ApplyPatchTool, agents.LocalShellTool)
 
 
@@ -136,7 +135,7 @@ def _check_agent(agent: object, override: object, seen: set[int]) -> None:
     if not isinstance(override or agent.model, _Model):
         refuse(f"the model of agent '{agent.name}' is not durable; wrap it in flotilla.openai_agents.model")
     for server in agent.mcp_servers:
-        if not hasattr(server, _DURABLE):
+        if not hasattr(server, DURABLE):
             refuse(
                 f"an MCP server of agent '{agent.name}' is not durable; wrap it in flotilla.openai_agents.mcp_server"
             )
@@ -150,7 +149,7 @@ def _check_tool(given: agents.Tool) -> None:
     if isinstance(given, FunctionTool):
         if isinstance(given.on_invoke_tool, _Invoker):
             return
-        if not given._is_agent_tool and not (given._mcp_server_ref and hasattr(given._mcp_server_ref(), _DURABLE)):
+        if not given._is_agent_tool and not (given._mcp_server_ref and hasattr(given._mcp_server_ref(), DURABLE)):
             refuse(f"tool '{given.name}' is not durable; wrap it in flotilla.openai_agents.tool")
     elif isinstance(given, _LOCAL_TOOLS) or getattr(given, "executor", None):
         refuse(f"every replay would repeat the calls of a {type(given).__name__}; use a function tool instead")
@@ -230,6 +229,13 @@ class _Model(Model):
         self._given, self._options, self._streams, self._requires_finish = inner, options, streams, requires_finish
         self.model = inner if isinstance(inner, str) else getattr(inner, "model", None)
 
+    def provided_by(self, provider: agents.ModelProvider) -> "_Model":
+        """Returns the model that a run's provider has for the name."""
+        if not isinstance(self._given, str):
+            return self
+        with allow_io():
+            return _Model(provider.get_model(self._given), self._options, self._streams, self._requires_finish)
+
     @functools.cached_property
     def _inner(self) -> Model:
         with allow_io():
@@ -264,6 +270,8 @@ class _Model(Model):
                 # This class is otherwise not retried.
                 if "before receiving a finish_reason" in error.message:
                     raise ConnectionError(unfinished("flotilla.openai_agents.model")) from None
+                if _SERVER_FAILURE.search(error.message):
+                    raise ConnectionError(error.message) from None
                 raise
             # The next request sends only the fields that are set.
             output = [item.to_dict(mode="json", warnings=False) for item in response.output]
@@ -304,6 +312,15 @@ class _Model(Model):
         return self._inner.stream_response(*args, **kwargs)
 
 
+def _model_of_run(agent: Agent[Any], run_config: agents.RunConfig) -> Model:
+    """The SDK asks the run's provider only for a bare name."""
+    found = turn_preparation.get_model(agent, run_config)
+    return found.provided_by(run_config.model_provider) if isinstance(found, _Model) else found
+
+
+vars(run_loop)["get_model"] = vars(agent_runner_helpers)["get_model"] = _model_of_run
+
+
 # Tools
 
 
@@ -315,19 +332,30 @@ def tool(
     retry: Retry | None = None,
     at_most_once: bool = False,
     inline: bool = False,
+    stream: bool = True,
 ) -> FunctionTool: ...
 @overload
 def tool(
-    *, retry: Retry | None = None, at_most_once: bool = False, inline: bool = False
+    *, retry: Retry | None = None, at_most_once: bool = False, inline: bool = False, stream: bool = True
 ) -> Callable[[FunctionTool | Callable[..., Any]], FunctionTool]: ...
-def tool(inner: Any = None, /, *, retry: Retry | None = None, at_most_once: bool = False, inline: bool = False) -> Any:
+def tool(
+    inner: Any = None,
+    /,
+    *,
+    retry: Retry | None = None,
+    at_most_once: bool = False,
+    inline: bool = False,
+    stream: bool = True,
+) -> Any:
     """Returns a tool whose calls are steps. An `inline` tool is workflow code, and may wait or start children."""
     if inner is None:
-        return functools.partial(tool, retry=retry, at_most_once=at_most_once, inline=inline)
+        return functools.partial(tool, retry=retry, at_most_once=at_most_once, inline=inline, stream=stream)
     if not isinstance(inner, FunctionTool):
         inner = agents.function_tool(inner)
     # A delegate makes steps of its own, and may ask for approvals.
-    options = Options(retry, at_most_once, inline or inner._is_agent_tool)
+    inline = inline or inner._is_agent_tool
+    # A guardrail sees the result only after its step.
+    options = Options(retry, at_most_once, inline, stream and not inner.tool_output_guardrails)
     wrapped = copy.copy(inner)
     wrapped.on_invoke_tool = _Invoker(inner, options.around(getattr(inner, "__wrapped__", None)))
     return wrapped
@@ -446,53 +474,6 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
             if str(self._result.validate_python(plain)) == str(result):
                 return {"output": plain, "isTyped": True}
         return {"output": str(result)}
-
-
-def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool = False) -> S:
-    """Makes steps of a server's tool lists and tool calls, and returns it. Connect it outside the workflow."""
-    from mcp import types
-
-    if at_most_once and getattr(server, "max_retry_attempts", 0) != 0:
-        raise InvalidInput("an at-most-once MCP server must not repeat calls itself; set max_retry_attempts=0")
-    list_plainly, call_plainly = server.list_tools, server.call_tool
-
-    async def list_tools(*args: Any, **kwargs: Any) -> list[types.Tool]:
-        async def request() -> Any:
-            return to_jsonable_python(await list_plainly(*args, **kwargs))
-
-        if not in_workflow():
-            return await list_plainly(*args, **kwargs)
-        options = Options(for_model(MODEL_RETRY))
-        return [types.Tool.model_validate(each) for each in await record("mcp:tools", request, options)]
-
-    async def call(tool_name: str, arguments: Any, *args: Any, **kwargs: Any) -> types.CallToolResult:
-        async def request() -> Any:
-            if at_most_once and (validate := getattr(server, "_validate_required_parameters", None)):
-                validate(tool_name=tool_name, arguments=arguments)
-            try:
-                return to_jsonable_python(await call_plainly(tool_name, arguments, *args, **kwargs))
-            except Exception as error:
-                # A tool's own error is a result. Only these codes prove that the tool has not started.
-                if at_most_once and getattr(error, "code", None) not in (types.INVALID_PARAMS, types.METHOD_NOT_FOUND):
-                    raise interrupted(tool_name) from error
-                raise
-
-        if not in_workflow():
-            check_plain_call(tool_name, Options(retry, at_most_once))
-            return await call_plainly(tool_name, arguments, *args, **kwargs)
-        # A server does not learn the model's ID of the call.
-        started = ToolCall(f"mcp-{current_run().execution}-{count('mcp')}", tool_name, arguments)
-        result = await call_tool(
-            started,
-            request,
-            Options(retry, at_most_once),
-            lambda each: (each["content"], each["isError"]),
-            has_stable_id=False,
-        )
-        return types.CallToolResult.model_validate(result)
-
-    vars(server).update({"list_tools": list_tools, "call_tool": call, _DURABLE: True})
-    return server
 
 
 # Sessions

@@ -12,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Literal
 
 from pydantic_ai import (
+    AbstractConcurrencyLimiter,
     Agent,
     DeferredToolRequests,
     DeferredToolResults,
@@ -39,7 +40,7 @@ from .agents import MODEL_RETRY, ToolCall, text_writer
 from .agents._agent_runs import agent_run, interrupted
 from .agents._approvals import approve, denial
 from .agents._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
-from .agents._context import own_context
+from .agents._context import own_context, unchangeable
 from .agents._decisions import decisions
 from .agents._outputs import argument_defaults, restored, with_defaults
 from .agents._replay import digest, stable_id
@@ -55,6 +56,10 @@ _UNANSWERED = re.compile(r"Timed out after \S+ seconds\.|Request 'tools/call' ti
 
 #: A tool's own copy of the run's usage, which tells its delegates' requests from those of parallel tools.
 _usage: ContextVar[RunUsage | None] = ContextVar("flotilla.usage", default=None)
+#: Refuse what the running step has changed in its `RunContext`.
+_checks: ContextVar[list[Callable[[], None]]] = ContextVar("flotilla.checks")
+#: Whether the output of the agent's run includes `DeferredToolRequests`.
+_returns_deferred = ContextVar("flotilla.returns_deferred", default=False)
 
 
 def _clock() -> datetime:
@@ -67,7 +72,11 @@ async def _detached(body: Body) -> Any:
     _utils._disable_threads.set(False)
     # Events of `ctx.emit` then come back with the result, and do not wake the workflow from the step.
     _enqueue._UNIT_BODIES_RUN_HERE.set(None)
-    return await body()
+    _checks.set(checks := list[Callable[[], None]]())
+    result = await body()
+    for check in checks:
+        check()
+    return result
 
 
 def _shown(outcome: dict[str, Any]) -> tuple[object, bool] | None:
@@ -127,12 +136,13 @@ async def _call_inline(self: Any, name: str, tool_args: dict[str, Any], ctx: Run
     if tool.tool_def.timeout is not None or self.timeout is not None:
         refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
     call = await _admitted(name, ctx, "inline")
+    durability = ctx.agent and Durability.from_agent(ctx.agent)
     defaults = await argument_defaults(name, tool_args, call.arguments or {})
     arguments = {key: restored(item, defaults[key]) for key, item in tool_args.items()}
     return await call_tool(
         call,
         lambda: _call_function(self, name, arguments, ctx, tool),
-        Options(inline=True),
+        Options(inline=True, stream=not durability or durability._tools.get(name, Options()).stream),
         lambda result: (getattr(result, "return_value", result), False),
         waits=(ApprovalRequired, CallDeferred),
     )
@@ -309,8 +319,15 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         return built
 
     def _durable_run_context(self, ctx: RunContext[Any]) -> RunContext[Any]:
-        if (usage := _usage.get()) is not None:
-            ctx = dataclasses.replace(ctx, usage=usage, deps=own_context.get())
+        if (checks := _checks.get(None)) is not None:
+            metadata, check = unchangeable(ctx.metadata, "ctx.metadata", "keep that in deps, or use an inline tool")
+            checks.append(check)
+            if (usage := _usage.get()) is not None:
+                ctx = dataclasses.replace(ctx, metadata=metadata, usage=usage, deps=own_context.get())
+            else:
+                deps, check = unchangeable(ctx.deps, "ctx.deps", "change it in a tool, a hook or the handler of run")
+                checks.append(check)
+                ctx = dataclasses.replace(ctx, metadata=metadata, deps=deps)
         return super()._durable_run_context(ctx)
 
     def _rolls_up_child_workflow_usage(self) -> bool:
@@ -321,8 +338,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[Any], *, requests: DeferredToolRequests
     ) -> DeferredToolResults | None:
-        is_output = getattr(getattr(ctx.agent, "_output_schema", None), "allows_deferred_tools", False)
-        if not in_workflow() or not self._asks or is_output:
+        if not in_workflow() or not self._asks or _returns_deferred.get():
             return None
         results = DeferredToolResults()
 
@@ -398,15 +414,23 @@ def _iterate_checked(agent: Agent[Any, Any], /, *args: Any, **kwargs: Any) -> An
     """The guard against I/O would miss a request on a connection that a durable agent has left open."""
     if not in_workflow():
         return _iterate(agent, *args, **kwargs)
+    if agent._concurrency_limiter or isinstance(agent._max_tool_concurrency, AbstractConcurrencyLimiter):
+        refuse(f"runs cannot share the limiter of agent '{agent.name}'; use a queue, or a ConcurrencyLimitedModel")
     if Durability.from_agent(agent) is None:
         refuse(f"agent '{agent.name}' is not durable; create it with capabilities=[flotilla.pydantic_ai.Durability()]")
-    return _as_agent_run(_iterate(agent, *args, **kwargs))
+    returns_deferred = agent._prepare_output_schema(kwargs.get("output_type")).allows_deferred_tools
+    return _as_agent_run(_iterate(agent, *args, **kwargs), returns_deferred)
 
 
 @contextlib.asynccontextmanager
-async def _as_agent_run(iteration: Any) -> AsyncIterator[Any]:
-    async with agent_run(), iteration as run:
-        yield run
+async def _as_agent_run(iteration: Any, returns_deferred: bool) -> AsyncIterator[Any]:
+    outer = _returns_deferred.get()
+    _returns_deferred.set(returns_deferred)
+    try:
+        async with agent_run(), iteration as run:
+            yield run
+    finally:
+        _returns_deferred.set(outer)
 
 
 Agent.iter = _iterate_checked  # type: ignore[method-assign, assignment]

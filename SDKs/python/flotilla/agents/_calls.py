@@ -37,6 +37,8 @@ class Options:
     retry: Retry | None = None
     at_most_once: bool = False
     inline: bool = False
+    #: Whether the run's stream shows a tool's arguments and result.
+    stream: bool = True
 
     def __post_init__(self) -> None:
         if self.retry is not None and not isinstance(self.retry, Retry):
@@ -50,7 +52,8 @@ class Options:
             return self
         if function._is_transactional:
             raise InvalidInput(f"SQL step {function.name} cannot be a tool; call it from an inline tool")
-        return Options(self.retry or function._retry, self.at_most_once or function._at_most_once)
+        retry, at_most_once = self.retry or function._retry, self.at_most_once or function._at_most_once
+        return dataclasses.replace(self, retry=retry, at_most_once=at_most_once)
 
 
 def refuse(message: str) -> NoReturn:
@@ -188,7 +191,9 @@ async def call_tool(
     `hidden` has the arguments that readers do not see.
     """
     identity = call.call_id if has_stable_id else "", digest([call.arguments, hidden] if hidden else call.arguments)
-    if len(arguments := _text(call.arguments)) > _SHOWN_MAX:
+    if not options.stream:
+        call = dataclasses.replace(call, arguments=None)
+    elif len(arguments := _text(call.arguments)) > _SHOWN_MAX:
         call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
 
     async def announced() -> Any:
@@ -196,7 +201,8 @@ async def call_tool(
         with watching_captures(call.name, closure):
             result = await body()
         if shown := show(result):
-            await events.emit(ToolResult(call.call_id, call.name, _text(shown[0])[:_SHOWN_MAX], shown[1]))
+            text = _text(shown[0])[:_SHOWN_MAX] if options.stream else ""
+            await events.emit(ToolResult(call.call_id, call.name, text, shown[1]))
         return result
 
     async def run() -> Any:

@@ -197,6 +197,20 @@ class Changes:
             self._versions[name] += 1
 
 
+def unchangeable(value: Any, name: str, remedy: str) -> tuple[Any, Callable[[], None]]:
+    """In a step: returns a copy whose changes are not recorded, and a function that refuses them."""
+    before = encoded_members(_members(value))
+    own = _copy(value, list(before))
+
+    def check() -> None:
+        after = before if own is value else encoded_members(_members(own))
+        for member in before | after:
+            if before.get(member) != after.get(member):
+                raise WrongState(f"a step has changed {member!r} of {name}, which a replay would lack; {remedy}")
+
+    return own, check
+
+
 def lost() -> dict[str, Any]:
     """Stands for the changes of an attempt in an earlier execution."""
     raise WrongState("a tool has failed, and a restart has lost its large change to its context")

@@ -85,6 +85,12 @@ def well_formed(plain: Any) -> Any:
     return [*map(well_formed, plain)] if isinstance(plain, list) else plain
 
 
+async def emit_text(text: str) -> None:
+    """Emits text in events of a bounded size."""
+    for start in range(0, len(text), _BATCH_MAX):
+        await events.emit(Text(text[start : start + _BATCH_MAX]))
+
+
 @contextlib.asynccontextmanager
 async def text_writer() -> AsyncIterator[Callable[[str], None]]:
     """In a step: yields a function that takes tokens. It emits the first at once, and then ten batches a second."""
@@ -104,9 +110,7 @@ async def text_writer() -> AsyncIterator[Callable[[str], None]]:
             pending.clear()
             if "\ud800" <= text[-1:] <= "\udbff" and not is_closed.is_set():
                 text, pending[:] = text[:-1], text[-1]
-            text = well_formed(text)
-            for start in range(0, len(text), _BATCH_MAX):
-                await events.emit(Text(text[start : start + _BATCH_MAX]))
+            await emit_text(well_formed(text))
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_BATCH_SECONDS):
                     await is_closed.wait()

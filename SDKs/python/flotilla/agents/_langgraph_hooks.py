@@ -32,7 +32,9 @@ from .._execution import in_workflow, running
 from .._workflows import current_run
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
 from ._calls import refuse
-from ._langgraph_repeats import check_retry, failed_tasks, interrupted_tasks, outer_nodes, run_of
+from ._langgraph_interrupts import interrupt_ids
+from ._langgraph_nodes import has_idle_timeout
+from ._langgraph_repeats import check_retry, failed_tasks, interrupted_tasks, note_checkpoint, outer_nodes, run_of
 from ._replay import count, local, stable_id
 
 #: The key in the metadata of wrapped models and tools.
@@ -51,6 +53,11 @@ class Saver(InMemorySaver):
         if name in _SAVED and in_workflow():
             return getattr(local(self._key, InMemorySaver), name)
         return super().__getattribute__(name)
+
+    def put(self, config: Any, checkpoint: Any, metadata: Any, new_versions: Any) -> Any:
+        if in_workflow():
+            note_checkpoint(config, metadata.get("source"))
+        return super().put(config, checkpoint, metadata, new_versions)
 
 
 _SAVED = frozenset(vars(InMemorySaver())) - {"serde", "stack"}
@@ -112,7 +119,7 @@ def _monotonic() -> float:
 
 
 _enter, _tick, _should_retry_on = AsyncPregelLoop.__aenter__, AsyncPregelLoop.tick, _retry._should_retry_on
-_commit, _prepare_retry = PregelRunner.commit, _retry._reset_interrupt_counter
+_commit, _prepare_retry, _run_timed = PregelRunner.commit, _retry._reset_interrupt_counter, _retry._arun_with_timeout
 
 
 def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None) -> None:
@@ -121,6 +128,8 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
         (tasks.add if isinstance(exception, GraphInterrupt) else tasks.discard)(task.id)
         has_failed = isinstance(exception, Exception) and not isinstance(exception, GraphBubbleUp)
         (failed_tasks().add if has_failed else failed_tasks().discard)(task.id)
+        if isinstance(exception, GraphInterrupt):
+            interrupt_ids().note(each.id for each in exception.args[0])
     _commit(self, task, exception)
 
 
@@ -129,7 +138,18 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
         refuse("a replay would find the state of this graph's checkpointer; use flotilla.langgraph.checkpointer()")
     if in_workflow() and self.cache is not None:
         refuse("a replay would skip the nodes that this graph has cached; compile it without a cache")
+    if in_workflow() and isinstance(answers := getattr(self.input, "resume", None), dict):
+        interrupt_ids().check(answers)
     return await _enter(self)
+
+
+async def _run_timed_noted(task: Any, config: Any, timeout: Any, *args: Any, **kwargs: Any) -> Any:
+    outer = has_idle_timeout.get()
+    has_idle_timeout.set(outer or (in_workflow() and timeout.idle_timeout_secs is not None))
+    try:
+        return await _run_timed(task, config, timeout, *args, **kwargs)
+    finally:
+        has_idle_timeout.set(outer)
 
 
 def _tick_checked(self: AsyncPregelLoop) -> bool:
@@ -189,6 +209,7 @@ def _as_streamed_agent_run(method: Any) -> Any:
                         break
                     finally:
                         outer_nodes.set(before)
+                await interrupt_ids().record()
                 yield part
 
     @functools.wraps(method)
@@ -230,7 +251,7 @@ def install() -> None:
         for name in "ainvoke", "abatch":
             setattr(chain, name, _as_agent_run(getattr(chain, name)))
     vars(_retry).update(_should_retry_on=_should_retry_checked, time=_Overlay(time, monotonic=_monotonic))
-    vars(_retry).update(_reset_interrupt_counter=_prepare_retry_checked)
+    vars(_retry).update(_reset_interrupt_counter=_prepare_retry_checked, _arun_with_timeout=_run_timed_noted)
     # Other stores do I/O, which is refused anyway.
     for name in "batch", "abatch":
         setattr(InMemoryStore, name, _outside_workflows(getattr(InMemoryStore, name)))

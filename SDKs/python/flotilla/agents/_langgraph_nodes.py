@@ -6,6 +6,7 @@ import collections
 import dataclasses
 import functools
 import itertools
+import sys
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
@@ -16,6 +17,7 @@ from .._execution import in_workflow, required
 from ..errors import WrongState
 from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
+from ._calls import refuse
 from ._langgraph_repeats import failed_tasks, interrupted_tasks, run_of
 from ._replay import count, local
 
@@ -26,6 +28,8 @@ _YIELDS_MAX = 1_000
 
 #: The enclosing inline tool. Its calls are counted apart, since they are skipped with it.
 _parent: ContextVar[object] = ContextVar("flotilla.parent", default=None)
+#: Whether an enclosing node has an idle timeout, which would take a long step for a stall.
+has_idle_timeout = ContextVar("flotilla.has_idle_timeout", default=False)
 
 
 @dataclasses.dataclass
@@ -35,7 +39,7 @@ class _Call:
     drawn: list[tuple[str, int]]
     #: The places of the calling task, which tell equal calls of parallel branches apart.
     places: tuple[int, ...]
-    #: A digest of all messages of a model request. Its key leaves out the system prompt.
+    #: A digest of what its key leaves out: a request's system prompt and model, or a tool's injected data.
     detail: str
     is_tool: bool
     #: The task of a tool that has started.
@@ -44,6 +48,8 @@ class _Call:
     is_handled: bool = False
     #: Whether the node has called a tool after this call.
     precedes_tool: bool = False
+    #: The latest run of the node that has made a call with the same key and another detail.
+    bypassed_in: object = None
     #: The number of calls that had ended before it.
     rank: int | None = None
     _unchanged: tuple[Any, ...] = ()
@@ -126,17 +132,39 @@ class _Node:
         self._runs.append((run, taken := collections.defaultdict[object, set[int]](set)))
         return taken
 
-    def occurrence(self, key: object, taken: set[int], places: tuple[int, ...], detail: str) -> int:
+    def occurrence(self, run: Any, key: object, places: tuple[int, ...], detail: str) -> int:
         """Prefers the call of the same branch, because remembered results change the order of the branches."""
 
         def likeness(index: int) -> int:
             pairs = zip(self.calls[key, index].places, places, strict=False)
             return len([*itertools.takewhile(lambda pair: pair[0] == pair[1], pairs)])
 
-        free = (index for index in itertools.count() if index not in taken)
-        first = next(free)
-        known = itertools.takewhile(lambda index: (key, index) in self.calls, itertools.chain([first], free))
-        return max(known, key=lambda index: (self.calls[key, index].detail == detail, likeness(index)), default=first)
+        taken = self.taken(run)[key]
+        known = sorted(index for other, index in self.calls if other == key and index not in taken)
+        if equal := [index for index in known if self.calls[key, index].detail == detail]:
+            return max(equal, key=likeness)
+        for index in known:
+            self.calls[key, index].bypassed_in = run
+        return next(index for index in itertools.count() if index not in taken and (key, index) not in self.calls)
+
+    async def check_new_tool(self, run: Any) -> None:
+        """Refuses a tool call that may stand for an earlier one, because a call that led to that has changed."""
+
+        def has_changed() -> bool:
+            return any(
+                each.bypassed_in is run and (each.is_tool or each.precedes_tool) and not each.has_failed
+                for (key, index), each in self.calls.items()
+                if index not in self.taken(run)[key]
+            )
+
+        if has_changed():
+            # Another branch may still make the earlier call.
+            await local("remembered calls", _Remembered).turn(sys.maxsize)
+        if has_changed():
+            raise WrongState(
+                "a node runs again with another system prompt, model or injected argument, which could repeat its "
+                "tool calls; build those in an earlier node"
+            )
 
 
 def _noting_counters(config: Any, drawn: list[tuple[str, int]]) -> Any:
@@ -165,15 +193,16 @@ async def once(
 ) -> Any:
     """Calls `start` with a config, unless an earlier run of the node has made this occurrence of the call."""
     proceed()
+    if has_idle_timeout.get() and kind in ("model", "tool"):
+        refuse("a node's idle_timeout cannot see a step's progress; use run_timeout, or the timeouts of flotilla.Retry")
     run = run_of(config)
     if run is None or _SCRATCHPAD not in config["configurable"]:
         return await start(config)
     node = local(("node", run.checkpoint_ns, run.task_id), _Node)
     key, branch = (_parent.get(), kind, identity), required("a node").branch()
-    taken = node.taken(run)[key]
-    slot = key, node.occurrence(key, taken, branch.places, detail)
+    slot = key, node.occurrence(run, key, branch.places, detail)
     failed = [each for index in range(slot[1]) if (each := node.calls.get((key, index))) and each.has_failed]
-    taken.add(slot[1])
+    node.taken(run)[key].add(slot[1])
     drawn: list[tuple[str, int]] = []
     started: list[asyncio.Task[Any]] = []
 
@@ -195,13 +224,9 @@ async def once(
             if known.started:
                 raise interrupted(name)
         known = None
-    if known and known.detail != detail:
-        if known.precedes_tool and not known.has_failed:
-            raise WrongState(
-                "a node runs again with another system prompt or model, which could repeat its tool calls; "
-                "build the prompt in an earlier node"
-            )
-        known = None
+    if known is None and kind == "tool":
+        with noting():
+            await node.check_new_tool(run)
     for (other, index), each in node.calls.items() if kind == "tool" else ():
         each.precedes_tool |= index in node.taken(run)[other]
     if known and known.has_failed and not known.was_stopped and run.node_attempt == 1:

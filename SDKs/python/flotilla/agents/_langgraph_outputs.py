@@ -1,4 +1,4 @@
-"""Keeps the defaults of the structured outputs that LangChain parses in workflow code."""
+"""Completes the outputs that LangChain parses or redacts in workflow code."""
 
 import functools
 import importlib.util
@@ -15,7 +15,9 @@ from langchain_core.output_parsers import (
 from langchain_core.runnables.config import ensure_config
 
 from .._execution import in_workflow
+from ._events import emit_text
 from ._langgraph_nodes import once
+from ._langgraph_streams import is_hidden, withheld_answers
 from ._outputs import defaults_of, parsed, restored
 from ._replay import digest
 
@@ -59,8 +61,14 @@ def _model_node(function: Any) -> Any:
     @functools.wraps(function)
     async def node(*args: Any, **kwargs: Any) -> Any:
         commands = await function(*args, **kwargs)
-        if in_workflow() and (value := (update := commands[0].update).get("structured_response")) is not None:
-            answers = [each for each in update["messages"] if isinstance(each, AIMessage)]
+        if not in_workflow():
+            return commands
+        update = commands[0].update
+        answers = [each for each in update.get("messages", ()) if isinstance(each, AIMessage)]
+        for each in answers if not is_hidden(ensure_config()) else ():
+            if each.id in withheld_answers():
+                await emit_text(str(each.text))
+        if (value := update.get("structured_response")) is not None:
             before = str(value)
             update["structured_response"] = value = await with_defaults(value, answers[-1] if answers else "")
             # The next request holds this message.

@@ -40,38 +40,60 @@ def check_retry(config: Any) -> None:
         raise WrongState("a node cannot be retried, because its nested graph has called an at-most-once tool")
 
 
+def _called_from(checkpoint: object) -> set[str]:
+    """Returns the at-most-once tools of the step that has started from a checkpoint."""
+    return local(("called from", checkpoint), set)
+
+
+def _replaced(config: Any) -> set[str]:
+    """Returns the at-most-once tools of a thread's unfinished steps that an update of the state has replaced."""
+    return local(("replaced", str(config["configurable"].get("thread_id"))), set)
+
+
+def note_checkpoint(parent: Any, source: object) -> None:
+    """Follows each new checkpoint. The next input makes a call of a replaced tool a new request."""
+    if source == "update":
+        _replaced(parent).update(_called_from(parent["configurable"].get("checkpoint_id")))
+    elif source == "input" and not parent["configurable"].get("checkpoint_ns"):
+        _replaced(parent).clear()
+
+
 def _check_replaced(config: Any, run: Any, name: str, identity: str) -> None:
     """An update of the state replaces an interrupted task with one that knows none of its calls."""
     facts = config["metadata"]
     key = "callers", config["configurable"].get("thread_id"), facts.get("langgraph_node"), identity
     (callers := local(key, dict[str, object]))[run.task_id] = step = facts.get("langgraph_step")
-    if any(task in interrupted_tasks() and other != step for task, other in callers.items()):
+    if name in _replaced(config) or any(task in interrupted_tasks() and at != step for task, at in callers.items()):
         raise WrongState(
-            f"an interrupted node starts over, and would repeat at-most-once tool '{name}'; "
+            f"an unfinished node starts over, and would repeat at-most-once tool '{name}'; "
             "pass the new state as Command(resume=..., update=...)"
         )
 
 
-def _check_nested(config: Any, name: str, arguments: str) -> None:
+def _check_nested(config: Any, name: str) -> None:
     """A nested graph continues after an interrupt only if it shares the checkpoints of the graph around it."""
     own, step = config["configurable"], config["metadata"].get("langgraph_step", 0)
     graph = own.get("checkpoint_ns", "").rpartition("|")[0]
+    checkpoint = run_of(config).checkpoint_id
     for outer in outer_nodes.get():
         is_saved = own.get("__pregel_checkpointer") and own.get("thread_id") == outer["configurable"].get("thread_id")
-        calls = local(("nested calls", run_of(outer).task_id, name, arguments), list[tuple[object, str, int]])
-        earlier = [(place, at) for run, place, at in calls if run is not run_of(outer)]
+        # A model can vary the arguments, so only a call from the same checkpoint is known to be another one.
+        calls = local(("nested calls", run_of(outer).task_id, name), list[tuple[object, str, int, str]])
+        earlier = [(place, at) for run, place, at, id in calls if run is not run_of(outer) and id != checkpoint]
         if any(not is_saved or (place == graph and step <= at) for place, at in earlier):
             raise WrongState(
                 f"a node runs again, and its nested graph would repeat at-most-once tool '{name}'; "
                 "let that graph inherit the checkpointer and the thread, or move it to a node of its own"
             )
-        calls.append((run_of(outer), graph, step))
+        calls.append((run_of(outer), graph, step, checkpoint))
 
 
-def check_start(config: Any, name: str, identity: str, arguments: str) -> None:
+def check_start(config: Any, name: str, identity: str) -> None:
     """Precedes a call of an at-most-once tool that its node does not remember."""
     if (run := run_of(config)) is not None:
         _unrepeatable().add(run.checkpoint_ns)
         with noting():
             _check_replaced(config, run, name, identity)
-            _check_nested(config, name, arguments)
+            _check_nested(config, name)
+        for each in (*outer_nodes.get(), config):
+            _called_from(run_of(each).checkpoint_id).add(name)

@@ -7,9 +7,22 @@ from typing import Any
 from langchain_core.callbacks import AsyncCallbackHandler
 from langchain_core.messages import AIMessageChunk
 from langchain_core.output_parsers.openai_tools import make_invalid_tool_call, parse_tool_call
+from langgraph.constants import TAG_NOSTREAM
+
+from ._replay import local
 
 #: LangChain raises a plain `ValueError` for an empty stream.
 EMPTY = "No generations found in stream."
+
+
+def is_hidden(config: Any, *tags: str) -> bool:
+    """Whether LangGraph keeps a call out of its own streams. Middleware that redacts relies on that."""
+    return TAG_NOSTREAM in (*tags, *(config.get("tags") or ()), *getattr(config.get("callbacks"), "tags", ()))
+
+
+def withheld_answers() -> set[object]:
+    """Returns the IDs of the messages whose text was hidden. An agent's node emits what middleware has made of it."""
+    return local("withheld answers", set)
 
 
 class Tokens(AsyncCallbackHandler):

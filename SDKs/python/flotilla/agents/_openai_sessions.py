@@ -8,12 +8,13 @@ import agents
 from .._execution import in_workflow
 from ..errors import WrongState
 from ._calls import Options, record
+from ._replay import digest
 
 _CALL, _OUTPUT = "function_call", "function_call_output"
 
 
 def _key(item: Any) -> list[Any]:
-    return [item.get("type"), item.get("call_id")]
+    return [item.get("type"), item.get("call_id") or digest(item)]
 
 
 class DurableSession(agents.SessionABC):
@@ -37,14 +38,11 @@ class DurableSession(agents.SessionABC):
         while items:
             written = await record(name, functools.partial(self._write, items), Options(), self.session_id)
             # A failed agent saves only its finished calls. After a retry, that record stands for this write.
-            items, name = (
-                [each for each in items if "call_id" in each and _key(each) not in written],
-                "session:add_rest",
-            )
+            items, name = [each for each in items if _key(each) not in written], "session:add_rest"
         return None
 
     async def _write(self, items: list[Any]) -> list[Any]:
-        keys = [_key(each) for each in items if "call_id" in each]
+        keys = [_key(each) for each in items]
         # An approval puts a call and its output into separate writes.
         if answered := [id for kind, id in keys if kind == _OUTPUT and [_CALL, id] not in keys]:
             stored = await self._inner.get_items()

@@ -33,7 +33,8 @@ async def defaults_of(value: object, given: object, label: object = None) -> Def
     # Each field has its own record, so that a deploy can add one.
     fields = collections.defaultdict[str, Defaults](list)
     for route, part in _defaults.additions(value, given):
-        if any(is_data(each) for _, each in walk(part)) and (snapshot := _snapshots.take(part)):
+        is_drawn = any(isinstance(each, int | float | str) or is_data(each) for _, each in walk(part))
+        if is_drawn and (snapshot := _snapshots.take(part)):
             fields[".".join(each for each in route if isinstance(each, str))].append((route, snapshot))
     fixed: Defaults = []
     for name, own in fields.items():
