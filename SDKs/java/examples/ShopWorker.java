@@ -9,7 +9,7 @@ public final class ShopWorker {
     private ShopWorker() {}
 
     public static void main(String[] arguments) {
-        try (var worker = WorkflowWorker.builder().join(arguments[0]).queue("shop").add(ORDER).open()) {
+        try (var worker = WorkflowWorker.builder().join(arguments[0]).queue("shop").build("1").add(ORDER).open()) {
             worker.serve();
         }
     }
