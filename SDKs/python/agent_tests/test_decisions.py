@@ -250,3 +250,19 @@ async def test_a_fork_from_a_tool_may_approve_a_parallel_call_that_was_denied_la
         assert await run.result() == "Done: seen, no"
         await answer_first(fork := await run.fork("tool:look"), True)
         assert await fork.result(timeout=10) == "Done: seen, paid"
+
+
+@each_framework
+async def test_a_cancelled_run_withdraws_its_request_for_approval(name: str) -> None:
+    async def shop(script: str) -> None:
+        with contextlib.suppress(flotilla.RunCancelled):
+            await ask(script)
+        await flotilla.shield(flotilla.Signal("end", int).receive())
+
+    ask = version(name, asks=True)
+    async with started(shop, "pay", replays=False) as run:
+        (request,) = await events_of(run, count=1)
+        await run.cancel()
+        assert not (await events_of(run, count=2))[1].approved
+        with pytest.raises(flotilla.AlreadyCompleted, match="withdrawn"):
+            await answer(run, request.id, True)

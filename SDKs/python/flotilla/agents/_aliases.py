@@ -1,5 +1,6 @@
 """Restores a value into the objects that a tool has changed, because the workflow may hold them by other names."""
 
+import collections
 import copy
 import dataclasses
 from collections.abc import Iterator
@@ -10,6 +11,9 @@ from pydantic import BaseModel
 from .._encoding import encode
 from .._equal_values import has_zone
 from ..errors import Unencodable
+
+#: Begins the label of a new object.
+_NEW = "\n"
 
 
 def parts_of(value: Any) -> dict[Any, Any] | None:
@@ -25,6 +29,16 @@ def parts_of(value: Any) -> dict[Any, Any] | None:
     return {} if isinstance(value, set) else None
 
 
+def private_of(value: object) -> dict[str, Any]:
+    """Returns the attributes whose names begin with an underscore."""
+    slots = [name for kind in type(value).__mro__ for name in vars(kind).get("__slots__", ())]
+    held = {name: getattr(value, name) for name in slots if name[:1] == "_" != name[1:2] and hasattr(value, name)}
+    held |= getattr(value, "__dict__", {})
+    if isinstance(value, BaseModel):
+        held |= value.__pydantic_private__ or {}
+    return {name: item for name, item in held.items() if name.startswith("_")}
+
+
 def _walk(value: object, path: str, ancestors: tuple[int, ...] = ()) -> Iterator[tuple[str, object]]:
     if id(value) not in ancestors and (parts := parts_of(value)) is not None:
         yield path, value
@@ -37,6 +51,7 @@ class Aliases:
 
     def __init__(self, members: dict[str, Any]) -> None:
         self._objects = {path: each for name, item in members.items() for path, each in _walk(item, name)}
+        self._new: dict[str, object] = {}
 
     def at(self, path: str) -> object:
         """Returns the container that was at a path."""
@@ -46,21 +61,37 @@ class Aliases:
         """Whether a value is the container that was at a path."""
         return value is not None and self.at(path) is value
 
-    def moves(self, name: str, value: object) -> dict[str, str | None]:
-        """Returns the former path of each object that has moved, and None for a new one that has replaced another."""
-        paths = {id(each): path for path, each in self._objects.items()}
+    def private_members(self) -> dict[str, object]:
+        """Returns those of the containers by path, as they are now."""
         return {
-            path: paths.get(id(each))
-            for path, each in _walk(value, name)
-            if self._objects.get(path) is not each and (path in self._objects or id(each) in paths)
+            f"{path}/{name}": item
+            for path, each in self._objects.items()
+            for name, item in private_of(each).items()
+            if name not in (parts_of(each) or ())
         }
+
+    def moves(self, members: dict[str, Any]) -> dict[str, dict[str, str | None]]:
+        """Returns for each member the former path of each object that has moved.
+
+        A new object has None if it has replaced another, and a label if it is in several places.
+        """
+        places = [(name, path, each) for name, item in members.items() for path, each in _walk(item, name)]
+        counts = collections.Counter(id(each) for _, _, each in places if type(each) is not tuple)
+        sources = {id(each): f"{_NEW}{path}" for _, path, each in places if counts[id(each)] > 1}
+        sources |= {id(each): path for path, each in self._objects.items()}
+        moves: dict[str, dict[str, str | None]] = {name: {} for name in members}
+        for name, path, each in places:
+            if self._objects.get(path) is not each and (path in self._objects or id(each) in sources):
+                moves[name][path] = sources.get(id(each))
+        return moves
 
     def restore(self, path: str, new: Any, moves: dict[str, Any]) -> Any:
         """Returns a value that equals `new`, made of the objects that the tool has kept."""
         if (parts := parts_of(new)) is None:
             return new
         parts = {key: self.restore(f"{path}/{key!r}", item, moves) for key, item in parts.items()}
-        old = self._objects.get(moves.get(path, path))
+        source = moves.get(path, path)
+        old = self._new.setdefault(source, new) if source and source.startswith(_NEW) else self._objects.get(source)
         return fill(old if isinstance(old, type(new)) else new, parts, new)
 
 

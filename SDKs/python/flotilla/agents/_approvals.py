@@ -11,7 +11,7 @@ from .._messages import awakeable
 from .._records import checkpoint, uuid
 from .._runs import Run
 from .._session import path
-from ..errors import NotFound, Rejected, TimedOut
+from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut
 from ._agent_runs import noting, proceed
 from ._decisions import decisions
 from ._events import ApprovalAnswer, ApprovalRequest, ToolCall, events
@@ -64,8 +64,9 @@ async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | N
         outcome = ApprovalAnswer(id, False, error.failure.message if error.failure else _DENIED)
     except TimedOut:
         outcome = ApprovalAnswer(id, False, "The tool call was not approved in time.")
-    except asyncio.CancelledError:
+    except (asyncio.CancelledError, RunCancelled):
         if (execution := running()) and not execution.is_over:
+            await checkpoint(f"approval:{id}", "")
             await events.emit(ApprovalAnswer(id, False, "The request was withdrawn."))
         raise
     await events.emit(outcome)
@@ -79,7 +80,7 @@ def answer(run: BlockingRun[Any], id: str, approved: bool, reason: str = "") -> 
 def answer(run: Run[Any] | BlockingRun[Any], id: str, approved: bool, reason: str = "") -> object:
     """Answers an `ApprovalRequest`. The model gets the `reason` of a denial. Await it unless the run is blocking.
 
-    Raises `NotFound` for an unknown ID, and `AlreadyCompleted` after another answer or the timeout.
+    Raises `NotFound` for an unknown ID, and `AlreadyCompleted` after another answer, the timeout or a withdrawal.
     """
     if not isinstance(approved, bool):
         raise TypeError(f"approved must be True or False, not {approved!r}")
@@ -91,5 +92,7 @@ def answer(run: Run[Any] | BlockingRun[Any], id: str, approved: bool, reason: st
 
 async def _complete(run: Run[Any], id: str, body: object) -> None:
     if not (tokens := await run.checkpoints(f"approval:{id}", str)):
-        raise NotFound(f"workflow '{run.id}' has not asked for approval '{id}'")
+        raise NotFound(f"the current execution of workflow '{run.id}' has not asked for approval '{id}'")
+    if not tokens[-1]:
+        raise AlreadyCompleted(f"the request for approval '{id}' was withdrawn")
     await run._session.request("POST", path("awakeables", tokens[-1]), body)

@@ -16,10 +16,12 @@ from contextvars import ContextVar
 from typing import Any
 
 from .._decoding import convert, decoder, parse
+from .._differences import walk
 from .._encoding import encode, warn
+from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases, copied
+from ._aliases import Aliases, copied, private_of
 from ._merges import MISSING, Merge, conflict
 from ._replay import local
 
@@ -38,7 +40,7 @@ def _members(context: Any) -> dict[Any, Any]:
 
 def _attributes(context: Any) -> dict[Any, Any]:
     """Returns the private members too."""
-    return _members(context) | dict(getattr(context, "__dict__", {}))
+    return _members(context) | dict(getattr(context, "__dict__", {})) | private_of(context)
 
 
 def lock_of(context: Any, call: object) -> asyncio.Lock | None:
@@ -80,6 +82,8 @@ def _assign(context: Any, name: str, value: object) -> None:
         (context if isinstance(context, dict) else vars(context)).pop(name, None)
     elif isinstance(context, dict):
         context[name] = value
+    elif name in (private := getattr(context, "__pydantic_private__", None) or {}):
+        private[name] = value
     elif not isinstance(context, list | set):
         object.__setattr__(context, name, value)
 
@@ -117,6 +121,14 @@ def _decoded(context: object, name: str, plain: Any) -> Any:
     return convert(decode, plain)
 
 
+def _warn_of_losses(name: str, value: object, back: object) -> None:
+    returned = dict(walk(back))
+    for path, part in walk(value):
+        # A merge fills the workflow's own `defaultdict`.
+        if not isinstance(part, dict) and (loss := lost_behaviour(part, returned.get(path, part))):
+            warn(f"{name} of an agent's context comes back changed: {loss}")
+
+
 class Changes:
     """One call's view of the public members of a context that have JSON. Others, such as clients, are shared."""
 
@@ -135,25 +147,26 @@ class Changes:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         own_context.set(own := _copy(self._base, self._names))
         given, aliases = _members(own), self._aliases_of(own)
-        before, attributes = encoded_members(given), _attributes(own)
+        before, attributes = encoded_members(given), _attributes(own) | aliases.private_members()
         shared = _shared_data(own, self._names)
 
-        def describe(name: str, value: object, encoded: bytes | None) -> dict[str, Any]:
+        def describe(name: str, value: object, encoded: bytes | None, moves: object) -> dict[str, Any]:
             if own is not self._context and isinstance(name, str):
                 change: dict[str, Any] = {"version": self._base_versions[name]}
                 if value is MISSING:
                     return change
                 with contextlib.suppress(ValueError, TypeError):
-                    if encoded is not None and _decoded(own, name, plain := parse(encoded)) == value:
-                        return change | {"value": plain, "moves": aliases.moves(name, value)}
+                    if encoded is not None and (back := _decoded(own, name, plain := parse(encoded))) == value:
+                        _warn_of_losses(name, value, back)
+                        return change | {"value": plain, "moves": moves}
             raise Unencodable(
                 f"a tool has changed {name!r} of its context to a value that a replay cannot restore; make the "
-                "context a dataclass, and annotate that field with its type"
+                "context a dataclass, and give that field the exact type of its value, without subclasses or secrets"
             )
 
         def recorded() -> dict[str, Any]:
             after = encoded_members(members := _members(own))
-            private = _attributes(own).items() if own is not self._context else ()
+            private = (_attributes(own) | aliases.private_members()).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.
             for name in encoded_members({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
                 raise Unencodable(f"a tool has set {name!r} of its context; a replay cannot restore a private member")
@@ -164,10 +177,12 @@ class Changes:
                         f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "
                         "keep the run's data in public members that are dataclasses, models, lists or dicts"
                     )
+            moves = aliases.moves({name: members[name] for name in after})
             return {
-                name: describe(name, members.get(name, MISSING), after.get(name))
+                name: describe(name, members.get(name, MISSING), after.get(name), moves.get(name))
                 for name in given | members
                 if before.get(name) != after.get(name)
+                or (own is not self._context and moves.get(name))
                 or (name not in after and own is not self._context and given.get(name) is not members.get(name))
             }
 

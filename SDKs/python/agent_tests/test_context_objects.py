@@ -1,0 +1,102 @@
+"""The identities and the private members of the objects in a context."""
+
+import asyncio
+import collections
+import dataclasses
+
+import pytest
+from pydantic import BaseModel, PrivateAttr
+
+import flotilla
+from shops import result_of
+from test_context import asker
+
+pytestmark = pytest.mark.flotilla
+
+
+@dataclasses.dataclass
+class Order:
+    count: int = 1
+
+
+@dataclasses.dataclass
+class Desk:
+    orders: list[Order]
+    current: Order
+    recent: collections.deque[int] = dataclasses.field(default_factory=lambda: collections.deque(maxlen=2))
+
+
+class Account(BaseModel):
+    budget: int = 100
+    _name: str = "personal"
+
+
+class LockedAccount(Account):
+    _lock: asyncio.Lock = PrivateAttr(default_factory=asyncio.Lock)
+
+
+@dataclasses.dataclass
+class Customer:
+    account: Account
+
+
+def add(desk):
+    desk.current = Order()
+    desk.orders.append(desk.current)
+
+
+def draft(desk):
+    desk.current = dataclasses.replace(desk.current)
+
+
+async def counts_after(change):
+    async def act(desk, _):
+        change(desk)
+
+    async def shop(_):
+        order = Order()
+        await ask(desk := Desk([order], order))
+        desk.current.count = 5
+        return [each.count for each in desk.orders]
+
+    ask = asker("pydantic-ai", act, 1)
+    return await result_of(shop)
+
+
+async def test_a_new_object_in_two_places_stays_one_object():
+    assert await counts_after(add) == [1, 5]
+
+
+async def test_an_equal_copy_stays_apart_from_its_original():
+    assert await counts_after(draft) == [1]
+
+
+async def test_a_lost_bound_of_a_deque_is_reported(caplog):
+    await counts_after(lambda desk: desk.recent.append(1))
+    assert "maxlen" in caplog.text
+    caplog.clear()
+
+
+async def test_a_models_private_lock_makes_its_tools_take_turns():
+    async def pay(account, number):
+        async with account._lock:
+            if account.budget >= 80:
+                payments.append(number)
+                account.budget -= 80
+
+    async def shop(_):
+        await ask(account := LockedAccount())
+        return account.budget
+
+    payments, ask = [], asker("pydantic-ai", pay, 2)
+    assert (await result_of(shop), len(payments)) == (20, 1)
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+async def test_a_tool_cannot_set_a_private_attribute_of_a_model(is_nested):
+    async def switch(context, _):
+        (context.account if is_nested else context)._name = "business"
+
+    ask = asker("pydantic-ai", switch, 1)
+    with pytest.raises(flotilla.RunFailed, match="_name"):
+        await result_of(lambda _: ask(Customer(Account()) if is_nested else Account()))
