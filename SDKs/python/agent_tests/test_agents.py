@@ -104,7 +104,7 @@ async def test_a_change_that_a_replay_cannot_restore_is_refused() -> None:
     async def body() -> None:
         own_context.get().note = date(2030, 1, 2)
 
-    with pytest.raises(flotilla.RunFailed, match="annotate that field"):
+    with pytest.raises(flotilla.RunFailed, match="exact type"):
         await result_of(lambda _: record("book", body, Options(), context=booking))
 
 

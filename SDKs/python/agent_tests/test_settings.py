@@ -1,14 +1,27 @@
 """A framework's own settings keep their effect in a workflow, or are refused."""
 
+import asyncio
+import contextlib
 import dataclasses
 
 import agents
+import httpx
 import pytest
+from langchain.agents import create_agent
+from langchain_core.language_models import FakeListChatModel
+from langchain_core.runnables import RunnableConfig
+from langgraph.config import get_stream_writer
+from langgraph.graph import START, StateGraph
+from langgraph.prebuilt import ToolRuntime
+from langgraph.types import Command, RetryPolicy
 from pydantic_ai import Agent, ConcurrencyLimiter, DeferredToolRequests, RunContext, Tool
 
 import flotilla
+import test_langgraph as graphs
 import test_openai_agents as runners
 import test_pydantic_ai as typed
+from flotilla import langgraph
+from flotilla.langgraph import tool
 from flotilla.openai_agents import model
 from flotilla.pydantic_ai import Durability
 from shops import refusal_of, result_of
@@ -68,3 +81,81 @@ async def test_a_response_that_fails_on_the_server_is_retried_until_it_is_reject
     with pytest.raises(flotilla.RunFailed, match="invalid_prompt"):
         await result_of(runners.output(agent), "hi")
     assert len(server.requests) == 2
+
+
+@pytest.mark.parametrize("hints", [{}, {"return": Command}])
+async def test_a_step_that_is_a_node_cannot_return_a_command(hints):
+    async def route(state):
+        return Command(goto="ship")
+
+    route.__annotations__ = hints
+    builder = StateGraph(dict).add_node("route", flotilla.step(route)).add_node("ship", lambda state: state)
+    with pytest.raises(flotilla.RunFailed, match="build the Command"):
+        await result_of(graphs.output(builder.add_edge(START, "route").compile()))
+
+
+async def test_a_tool_may_write_to_the_graphs_custom_stream():
+    @tool
+    async def report(runtime: ToolRuntime) -> str:
+        """Reports."""
+        runtime.stream_writer("half")
+        get_stream_writer()("all")
+        return "reported"
+
+    async def ask(script):
+        parts = agent.astream({"messages": [("user", script)]}, stream_mode=["custom", "values"])
+        return [part async for _, part in parts][-1]["messages"][-1].content
+
+    agent = create_agent(graphs.chat(), [report])
+    assert await result_of(ask, "report") == "Done: reported"
+
+
+async def test_a_tool_cannot_change_the_configuration():
+    @tool
+    async def note(config: RunnableConfig) -> None:
+        """Notes."""
+        config["configurable"]["notes"].append(1)
+
+    with pytest.raises(flotilla.RunFailed, match="'notes'"):
+        await result_of(lambda _: note.ainvoke({}, {"configurable": {"notes": []}}))
+
+
+async def test_the_default_retry_policy_of_a_node_sees_the_status_of_a_tools_error():
+    @tool
+    async def fetch() -> int:
+        """Fetches."""
+        response = httpx.Response(statuses.pop(), request=httpx.Request("GET", "http://127.0.0.1"))
+        return response.raise_for_status().status_code
+
+    async def node(state):
+        return {"status": await fetch.ainvoke({})}
+
+    statuses, builder = [200, 503], StateGraph(dict).add_node(node, retry_policy=RetryPolicy())
+    graph = builder.add_edge(START, "node").compile()
+    assert await result_of(lambda _: graph.ainvoke({})) == {"status": 200}
+
+
+async def test_a_request_for_several_choices_is_not_streamed(server):
+    await result_of(graphs.chat().bind(n=2).ainvoke, "hi")
+    assert not server.requests[0].get("stream")
+
+
+async def test_a_cancellation_ends_a_request_whose_client_has_swallowed_it():
+    class Stubborn(FakeListChatModel):
+        async def _agenerate(self, *args, **kwargs):
+            has_started.set()
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            await asyncio.Event().wait()
+
+    @flotilla.workflow
+    async def support() -> None:
+        await chat.ainvoke("hi")
+
+    has_started, chat = asyncio.Event(), langgraph.model(Stubborn(responses=[]), stream=False)
+    async with flotilla.Node([support], memory=True) as node:
+        run = await node.start(support)
+        await has_started.wait()
+        await run.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result(timeout=8)

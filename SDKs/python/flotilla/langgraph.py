@@ -30,7 +30,7 @@ from .agents import MODEL_RETRY, ApprovalAnswer, ToolCall, _langgraph_hooks, _la
 from .agents._aliases import copied, first_difference
 from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, check_plain_call, refuse, refuse_in_step, request_model
-from .agents._context import encoded_members, own_context
+from .agents._context import encoded_members, own_context, unchangeable
 from .agents._langgraph_nodes import once
 from .agents._langgraph_repeats import RUNTIME, check_start
 from .agents._langgraph_states import StateCopies
@@ -66,6 +66,10 @@ def _extended(inner: Any, kind: str, *methods: Callable[..., Any]) -> Any:
     return copy
 
 
+def _discard(chunk: object) -> None:
+    pass
+
+
 def _detach(config: Any) -> Any:
     """In a step: drops the callbacks and the channels of the graph, which belong to the workflow's loop."""
     detached = ensure_config(config)
@@ -75,6 +79,8 @@ def _detach(config: Any) -> Any:
         for name, item in detached["configurable"].items()
         if name == RUNTIME or not name.startswith(("__pregel", "checkpoint_"))
     }
+    if runtime := detached["configurable"].get(RUNTIME):
+        detached["configurable"][RUNTIME] = runtime.override(stream_writer=_discard)
     var_child_runnable_config.set(detached)
     return detached
 
@@ -120,8 +126,9 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
             _detach(None)
             async with text_writer() as write:
                 tokens = Tokens(write)
-                # langchain-openai warns about each structured answer that it streams.
-                handlers: list[Any] = [tokens] if is_live and "response_format" not in kwargs else []
+                # langchain-openai warns about each structured answer that it streams, and joins streamed choices.
+                is_whole = "response_format" in kwargs or (kwargs.get("n") or getattr(self, "n", None) or 1) != 1
+                handlers: list[Any] = [tokens] if is_live and not is_whole else []
                 manager = AsyncCallbackManagerForLLMRun(run_id=uuid.uuid4(), handlers=handlers, inheritable_handlers=[])
                 try:
                     result = await base._agenerate_with_cache(prepared(self), messages, stop, manager, **kwargs)
@@ -316,10 +323,14 @@ async def _call(
     async def invoke() -> Any:
         detached, given = _detach(config), input
         own, states = own_context.get(), StateCopies()
+        settings = {name: item for name, item in detached["configurable"].items() if name != RUNTIME}
+        settings, check_settings = unchangeable(settings, "the config", "keep that in the graph's context")
+        detached["configurable"].update(settings)
 
         def argument(name: str, item: Any) -> Any:
             if isinstance(item, ToolRuntime):
-                return dataclasses.replace(item, config=detached, context=own, state=states.of(item.state))
+                state = states.of(item.state)
+                return dataclasses.replace(item, config=detached, context=own, state=state, stream_writer=_discard)
             is_injected = isinstance(call.arguments, dict) and name not in call.arguments
             return states.of(item) if is_injected else copied(item, {})
 
@@ -336,6 +347,7 @@ async def _call(
                 ) from None
             raise
         states.check(call.name, result)
+        check_settings()
         return _dump(result)
 
     context = getattr(config["configurable"].get(RUNTIME), "context", None)

@@ -1,5 +1,6 @@
 """Runs a model request or a tool call as a step."""
 
+import asyncio
 import contextlib
 import dataclasses
 import secrets
@@ -26,6 +27,7 @@ Body = Callable[[], Awaitable[Any]]
 Show = Callable[[Any], tuple[object, bool] | None]
 
 _SHOWN_MAX = 2_000
+_RECANCEL_SECONDS = 0.5
 #: Those of the delegates in a tool's step, which their framework may turn into text.
 _refusals: ContextVar[list[WrongState]] = ContextVar("flotilla.refusals")
 
@@ -107,6 +109,18 @@ async def record(name: str, body: Body, options: Options, identity: object = Non
         return await _record(name, body, options, identity, Changes(context))
 
 
+async def _interruptibly(body: Body) -> Any:
+    """Repeats a cancellation. Clients wait for chunks with `wait_for`, which can swallow one before Python 3.12."""
+    task = asyncio.ensure_future(body())
+    task.add_done_callback(lambda _: task.cancelled() or task.exception())
+    try:
+        await asyncio.wait([task])
+    finally:
+        while task.cancel():
+            await asyncio.wait([task], timeout=_RECANCEL_SECONDS)
+    return task.result()
+
+
 async def request_model(
     body: Body,
     options: Options,
@@ -118,7 +132,7 @@ async def request_model(
 
     async def request() -> Any:
         # The ID keeps apart the decisions about equal calls, such as those of a request that a fork repeats.
-        return {"response": well_formed(await body()), "id": secrets.token_hex(4)}
+        return {"response": well_formed(await _interruptibly(body)), "id": secrets.token_hex(4)}
 
     proceed()
     await decisions().move_on(answered)

@@ -6,6 +6,7 @@ Registering those classes instead would change what the application's own steps 
 import contextlib
 import json
 import os
+from types import SimpleNamespace
 from typing import Any
 
 from pydantic_core import PydanticCustomError, ValidationError
@@ -54,6 +55,9 @@ def _describe(problem: Exception) -> dict[str, Any]:
         "args": _small(problem.args, [str(problem)[:_MEMBER_MAX]]),
         "attributes": {name: _small(item) for name, item in vars(problem).items() if not name.startswith("__")},
     }
+    # Retry policies and handlers read the status of an HTTP client's error.
+    if isinstance(status := getattr(vars(problem).get("response"), "status_code", None), int):
+        described["status"] = int(status)
     if isinstance(problem, OSError):
         members = {name: getattr(problem, name) for name in ("errno", "strerror", "filename", "filename2")}
         described["slots"] = {
@@ -87,6 +91,8 @@ def restore(described: dict[str, Any]) -> Exception:
             problem = loaded[name].__new__(loaded[name], *args)
             problem.args = tuple(args)
             vars(problem).update(described["attributes"])
+            if "status" in described:
+                vars(problem)["response"] = SimpleNamespace(status_code=described["status"], headers={})
             for slot, item in described.get("slots", {}).items():
                 setattr(problem, slot, item)
             # Its text may need an attribute that has not come back.

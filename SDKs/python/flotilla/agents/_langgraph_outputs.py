@@ -4,7 +4,7 @@ import functools
 import importlib.util
 import operator
 from collections.abc import AsyncIterator
-from typing import Any
+from typing import Any, NoReturn
 
 from langchain_core.messages import AIMessage
 from langchain_core.output_parsers import (
@@ -13,8 +13,11 @@ from langchain_core.output_parsers import (
     BaseOutputParser,
 )
 from langchain_core.runnables.config import ensure_config
+from langgraph.types import Command
 
+from .._converters import converter
 from .._execution import in_workflow
+from ..errors import Unencodable
 from ._events import emit_text
 from ._langgraph_nodes import once
 from ._langgraph_streams import is_hidden, withheld_answers
@@ -80,8 +83,14 @@ def _model_node(function: Any) -> Any:
     return node
 
 
+def _refuse_command(_: object) -> NoReturn:
+    """A `Command` would come back as a dict, whose keys LangGraph ignores."""
+    raise Unencodable("a Command cannot be recorded; call the step from an async node, and build the Command there")
+
+
 def install() -> None:
     """Sets the hooks."""
+    converter(Command, encode=_refuse_command, decode=_refuse_command)
     for kind in BaseOutputParser, BaseGenerationOutputParser:
         kind.ainvoke = _parser(kind.ainvoke)  # type: ignore[method-assign]
     cumulative = BaseCumulativeTransformOutputParser
