@@ -23,10 +23,8 @@ LABELS = {
     "flotilla-client-tls": "with TLS",
     "dbos": "DBOS",
     "postgresql": "PostgreSQL",
-    "temporal": "Temporal's development server",
     "etcd": "etcd",
     "libraft": "libraft",
-    "embedded": "Embedded Python",
 }
 STEPS = "steps/s, 64 at a time"
 OURS, THEIRS = "#1f6fb2", "#9aa3ad"

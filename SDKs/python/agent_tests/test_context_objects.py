@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import dataclasses
+import datetime
 
 import pytest
 from pydantic import BaseModel, PrivateAttr
@@ -100,3 +101,21 @@ async def test_a_tool_cannot_set_a_private_attribute_of_a_model(is_nested):
     ask = asker("pydantic-ai", switch, 1)
     with pytest.raises(flotilla.RunFailed, match="_name"):
         await result_of(lambda _: ask(Customer(Account()) if is_nested else Account()))
+
+
+async def test_a_filter_that_removes_nothing_is_no_change():
+    async def act(context, _):
+        context["days"] = [*context["days"]]
+
+    async def shop(_):
+        await ask(context := {"days": [datetime.date(2030, 1, 1)]})
+        return context["days"][0].year
+
+    ask = asker("pydantic-ai", act, 1)
+    assert await result_of(shop) == 2030
+
+
+async def test_a_nested_object_may_build_a_private_cache(caplog):
+    assert await counts_after(lambda desk: setattr(desk.current, "_index", [1])) == [5]
+    assert "_index" in caplog.text
+    caplog.clear()

@@ -53,3 +53,10 @@ async def test_a_result_that_a_guardrail_may_reject_is_not_shown():
 
     guarded = openai_agents.tool(agents.function_tool(customer, tool_output_guardrails=[private]))
     assert "ann@" not in str(await shown(runners.output(runners.shop(tools=[guarded]))))
+
+
+@pytest.mark.parametrize("is_bound", [False, True])
+async def test_a_model_with_the_tag_nostream_shows_no_text(is_bound):
+    tags = {"tags": ["nostream"]}
+    chat = graphs.chat().with_config(tags) if is_bound else graphs.chat().model_copy(update=tags)
+    assert await shown(graphs.output(create_agent(chat))) == []

@@ -13,7 +13,7 @@ from langgraph.types import Command, TimeoutPolicy
 import flotilla
 from flotilla.langgraph import checkpointer, tool
 from model_server import call_of
-from shops import reason_for_pause, refusal_of, result_of
+from shops import events_of, reason_for_pause, refusal_of, result_of
 from test_langgraph import THREAD, chat, confirm, output, result_of_node
 from test_repeats import Bank
 
@@ -193,14 +193,16 @@ async def test_an_idle_timeout_is_refused_because_it_cannot_see_a_steps_progress
     assert "idle_timeout" in await refusal_of(output(builder.add_edge(START, "node").compile()))
 
 
-async def test_the_answer_to_an_interrupt_whose_id_a_deploy_has_changed_waits_for_the_rollback(caplog):
+@pytest.mark.parametrize("mode", ["values", "messages"])
+async def test_the_answer_to_an_interrupt_whose_id_a_deploy_has_changed_waits_for_the_rollback(mode, caplog):
     def ask(state):
         return {"answer": confirm()}
 
     @flotilla.workflow
     async def review() -> str:
         graph = deployed[-1]
-        await flotilla.emit((await graph.ainvoke({}, THREAD))["__interrupt__"][0].id)
+        await graph.ainvoke({}, THREAD, stream_mode=mode)
+        await flotilla.emit((await graph.aget_state(THREAD)).interrupts[0].id)
         return (await graph.ainvoke(Command(resume={await answers.receive(): "yes"}), THREAD)).get("answer", "lost")
 
     longer = StateGraph(dict).add_sequence([("added", lambda state: state), ("node", ask)]).add_edge(START, "added")
@@ -230,3 +232,51 @@ async def test_a_resumed_node_cannot_change_its_system_prompt_after_a_tool_call(
     with pytest.raises(flotilla.RunFailed, match="could repeat"):
         await result_of_node(body)
     assert payments == ["A1"]
+
+
+async def test_an_approval_can_be_answered_after_the_retry_of_a_failed_sibling():
+    @flotilla.step
+    async def flaky(state) -> None:
+        await has_asked.wait()
+        if errors:
+            raise errors.pop()
+
+    async def ask(state):
+        await guarded.ainvoke({})
+
+    @flotilla.workflow
+    async def shop() -> None:
+        await builder.compile().ainvoke({})
+
+    @tool(needs_approval=True)
+    async def guarded() -> None:
+        """Pays."""
+
+    errors, has_asked = [ValueError()], asyncio.Event()
+    builder = StateGraph(dict).add_node("flaky", flaky).add_node(ask).add_edge(START, "flaky").add_edge(START, "ask")
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        (request,) = await events_of(run := await node.start(shop), count=1)
+        has_asked.set()
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        await flotilla.agents.answer(run, request.id, True)
+        await run.result()
+
+
+async def test_a_later_node_may_pay_after_an_update_has_answered_for_an_earlier_one(pay, payments):
+    async def review(state):
+        await pay.ainvoke({"order": "A"})
+        confirm()
+
+    async def finish(state):
+        await pay.ainvoke({"order": "B"})
+
+    async def shop(_):
+        await graph.ainvoke({}, THREAD)
+        await graph.aupdate_state(THREAD, {}, as_node="review")
+        await graph.ainvoke(None, THREAD)
+
+    graph = StateGraph(dict).add_sequence([review, finish]).add_edge(START, "review").compile(checkpointer())
+    await result_of(shop)
+    assert payments == ["A", "B"]

@@ -20,11 +20,11 @@ import flotilla
 import test_langgraph as graphs
 import test_openai_agents as runners
 import test_pydantic_ai as typed
-from flotilla import langgraph
+from flotilla import langgraph, openai_agents
 from flotilla.langgraph import tool
 from flotilla.openai_agents import model
 from flotilla.pydantic_ai import Durability
-from shops import refusal_of, result_of
+from shops import events_of, refusal_of, result_of
 
 pytestmark = pytest.mark.flotilla
 
@@ -159,3 +159,24 @@ async def test_a_cancellation_ends_a_request_whose_client_has_swallowed_it():
         await run.cancel()
         with pytest.raises(flotilla.RunCancelled):
             await run.result(timeout=8)
+
+
+async def test_a_replay_needs_no_key_and_writes_no_edited_prompt_to_the_session(monkeypatch):
+    @flotilla.workflow
+    async def chat() -> None:
+        items = [{"role": "system", "content": prompts[-1]}, {"role": "user", "content": "hi"}]
+        await openai_agents.run(runners.shop(), items, session=openai_agents.session(memory))
+        await flotilla.agents.approval("end")
+
+    prompts = ["Be brief."]
+    with contextlib.closing(agents.SQLiteSession("ann")) as memory:
+        async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
+            (request,) = await events_of(run := await node.start(chat), flotilla.agents.ApprovalRequest, 1)
+            before = await memory.get_items()
+            await run.pause()
+            prompts.append("Be kind.")
+            monkeypatch.delenv("OPENAI_API_KEY")
+            await run.resume()
+            await flotilla.agents.answer(run, request.id, True)
+            await run.result(timeout=8)
+        assert await memory.get_items() == before

@@ -121,6 +121,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         schema: Any = kwargs.get("response_format")
         is_typed = hasattr(schema, "model_validate_json")
         is_live = stream and not is_hidden({"callbacks": run_manager})
+        # Middleware tags the code around a request. A tag on the model itself hides its answer for good.
+        is_withheld = stream and is_hidden(ensure_config()) and not is_hidden({"tags": self.tags})
 
         async def request() -> Any:
             _detach(None)
@@ -146,7 +148,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                     each.message.additional_kwargs["parsed"] = parsed(each.text)
             answers = [message_to_dict(each.message) for each in result.generations]
             # A replay emits the same text, even if a deploy has added or removed the middleware.
-            withheld = {"isWithheld": True} if stream and not is_live else {}
+            withheld = {"isWithheld": True} if is_withheld else {}
             return to_jsonable_python({"messages": answers, "details": result.llm_output} | withheld)
 
         async def start(config: object) -> Any:

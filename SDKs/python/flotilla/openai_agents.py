@@ -225,21 +225,27 @@ def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
 
 
 class _Model(Model):
+    _provider: agents.ModelProvider | None = None
+
     def __init__(self, inner: Model | str, options: Options, streams: bool, requires_finish: bool) -> None:
         self._given, self._options, self._streams, self._requires_finish = inner, options, streams, requires_finish
         self.model = inner if isinstance(inner, str) else getattr(inner, "model", None)
 
     def provided_by(self, provider: agents.ModelProvider) -> "_Model":
-        """Returns the model that a run's provider has for the name."""
+        """Returns a model that gets its name from a run's provider."""
         if not isinstance(self._given, str):
             return self
-        with allow_io():
-            return _Model(provider.get_model(self._given), self._options, self._streams, self._requires_finish)
+        own = _Model(self._given, self._options, self._streams, self._requires_finish)
+        own._provider = provider
+        return own
 
     @functools.cached_property
     def _inner(self) -> Model:
+        """Is resolved late, so that a replay needs no credentials."""
+        if not isinstance(self._given, str):
+            return self._given
         with allow_io():
-            return agents.MultiProvider().get_model(self._given) if isinstance(self._given, str) else self._given
+            return (self._provider or agents.MultiProvider()).get_model(self._given)
 
     def get_default_model_settings(self) -> agents.ModelSettings | None:
         return self._inner.get_default_model_settings()

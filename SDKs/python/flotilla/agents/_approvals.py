@@ -64,9 +64,11 @@ async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | N
         outcome = ApprovalAnswer(id, False, error.failure.message if error.failure else _DENIED)
     except TimedOut:
         outcome = ApprovalAnswer(id, False, "The tool call was not approved in time.")
-    except (asyncio.CancelledError, RunCancelled):
+    except (asyncio.CancelledError, RunCancelled) as error:
         if (execution := running()) and not execution.is_over:
-            await checkpoint(f"approval:{id}", "")
+            # An operator's retry can undo the cancellation of a task, and then waits for the answer again.
+            if isinstance(error, RunCancelled):
+                await checkpoint(f"approval:{id}", "")
             await events.emit(ApprovalAnswer(id, False, "The request was withdrawn."))
         raise
     await events.emit(outcome)
@@ -80,7 +82,7 @@ def answer(run: BlockingRun[Any], id: str, approved: bool, reason: str = "") -> 
 def answer(run: Run[Any] | BlockingRun[Any], id: str, approved: bool, reason: str = "") -> object:
     """Answers an `ApprovalRequest`. The model gets the `reason` of a denial. Await it unless the run is blocking.
 
-    Raises `NotFound` for an unknown ID, and `AlreadyCompleted` after another answer, the timeout or a withdrawal.
+    Raises `NotFound` for an unknown ID, and `AlreadyCompleted` after another answer, the timeout or a cancellation.
     """
     if not isinstance(approved, bool):
         raise TypeError(f"approved must be True or False, not {approved!r}")

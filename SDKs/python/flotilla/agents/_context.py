@@ -169,6 +169,9 @@ class Changes:
             private = (_attributes(own) | aliases.private_members()).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.
             for name in encoded_members({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
+                if name not in _attributes(own) and attributes.get(name) is None:
+                    warn(f"a tool has set {name} of its context, and only that call sees it; that suits a cache")
+                    continue
                 raise Unencodable(f"a tool has set {name!r} of its context; a replay cannot restore a private member")
             # This is no error, because the object may be a service that outlives the run.
             for name, data in _shared_data(own, self._names).items():
@@ -178,13 +181,17 @@ class Changes:
                         "keep the run's data in public members that are dataclasses, models, lists or dicts"
                     )
             moves = aliases.moves({name: members[name] for name in after})
-            return {
-                name: describe(name, members.get(name, MISSING), after.get(name), moves.get(name))
-                for name in given | members
-                if before.get(name) != after.get(name)
-                or (own is not self._context and moves.get(name))
-                or (name not in after and own is not self._context and given.get(name) is not members.get(name))
-            }
+            changes = {}
+            for name in given | members:
+                value = members.get(name, MISSING)
+                is_shared = name not in after and own is not self._context
+                if (is_shared and given.get(name) is not members.get(name)) or before.get(name) != after.get(name):
+                    changes[name] = describe(name, value, after.get(name), moves.get(name))
+                elif moves.get(name):
+                    # The workflow's equal value stays if this one cannot be restored.
+                    with contextlib.suppress(Unencodable):
+                        changes[name] = describe(name, value, after[name], moves[name])
+            return changes
 
         return recorded
 

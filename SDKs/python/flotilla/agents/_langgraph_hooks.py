@@ -211,6 +211,7 @@ def _as_streamed_agent_run(method: Any) -> Any:
                         outer_nodes.set(before)
                 await interrupt_ids().record()
                 yield part
+            await interrupt_ids().record()
 
     @functools.wraps(method)
     def stream(*args: Any, **kwargs: Any) -> Any:

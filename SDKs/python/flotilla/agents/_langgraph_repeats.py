@@ -40,13 +40,13 @@ def check_retry(config: Any) -> None:
         raise WrongState("a node cannot be retried, because its nested graph has called an at-most-once tool")
 
 
-def _called_from(checkpoint: object) -> set[str]:
-    """Returns the at-most-once tools of the step that has started from a checkpoint."""
+def _called_from(checkpoint: object) -> set[tuple[object, str]]:
+    """Returns the nodes and their at-most-once tools in the step that has started from a checkpoint."""
     return local(("called from", checkpoint), set)
 
 
-def _replaced(config: Any) -> set[str]:
-    """Returns the at-most-once tools of a thread's unfinished steps that an update of the state has replaced."""
+def _replaced(config: Any) -> set[tuple[object, str]]:
+    """Returns those of a thread's unfinished steps that an update of the state has replaced."""
     return local(("replaced", str(config["configurable"].get("thread_id"))), set)
 
 
@@ -63,7 +63,8 @@ def _check_replaced(config: Any, run: Any, name: str, identity: str) -> None:
     facts = config["metadata"]
     key = "callers", config["configurable"].get("thread_id"), facts.get("langgraph_node"), identity
     (callers := local(key, dict[str, object]))[run.task_id] = step = facts.get("langgraph_step")
-    if name in _replaced(config) or any(task in interrupted_tasks() and at != step for task, at in callers.items()):
+    is_replaced = (facts.get("langgraph_node"), name) in _replaced(config)
+    if is_replaced or any(task in interrupted_tasks() and at != step for task, at in callers.items()):
         raise WrongState(
             f"an unfinished node starts over, and would repeat at-most-once tool '{name}'; "
             "pass the new state as Command(resume=..., update=...)"
@@ -96,4 +97,4 @@ def check_start(config: Any, name: str, identity: str) -> None:
             _check_replaced(config, run, name, identity)
             _check_nested(config, name)
         for each in (*outer_nodes.get(), config):
-            _called_from(run_of(each).checkpoint_id).add(name)
+            _called_from(run_of(each).checkpoint_id).add((config["metadata"].get("langgraph_node"), name))

@@ -1,6 +1,9 @@
 """The sessions of the OpenAI Agents SDK, whose storage a retry or a fork does not rewind."""
 
+import collections
 import functools
+import itertools
+from collections.abc import Iterator
 from typing import Any
 
 import agents
@@ -8,13 +11,22 @@ import agents
 from .._execution import in_workflow
 from ..errors import WrongState
 from ._calls import Options, record
-from ._replay import digest
 
 _CALL, _OUTPUT = "function_call", "function_call_output"
 
 
 def _key(item: Any) -> list[Any]:
-    return [item.get("type"), item.get("call_id") or digest(item)]
+    return [item.get("type"), item.get("call_id")]
+
+
+def _keys(items: list[Any]) -> list[list[Any]]:
+    """Numbers the items of each kind that are no calls. Their content may differ in a replay."""
+    numbers = collections.defaultdict[object, Iterator[int]](itertools.count)
+    kinds = [(each.get("type"), each.get("role")) for each in items]
+    return [
+        _key(each) if "call_id" in each else [kind[0], f"{kind[1]} {next(numbers[kind])}"]
+        for each, kind in zip(items, kinds, strict=True)
+    ]
 
 
 class DurableSession(agents.SessionABC):
@@ -38,11 +50,12 @@ class DurableSession(agents.SessionABC):
         while items:
             written = await record(name, functools.partial(self._write, items), Options(), self.session_id)
             # A failed agent saves only its finished calls. After a retry, that record stands for this write.
-            items, name = [each for each in items if _key(each) not in written], "session:add_rest"
+            items = [each for each, key in zip(items, _keys(items), strict=True) if key not in written]
+            name = "session:add_rest"
         return None
 
     async def _write(self, items: list[Any]) -> list[Any]:
-        keys = [_key(each) for each in items]
+        keys = _keys(items)
         # An approval puts a call and its output into separate writes.
         if answered := [id for kind, id in keys if kind == _OUTPUT and [_CALL, id] not in keys]:
             stored = await self._inner.get_items()
