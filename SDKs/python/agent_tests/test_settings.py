@@ -24,7 +24,8 @@ from flotilla import langgraph, openai_agents
 from flotilla.langgraph import tool
 from flotilla.openai_agents import model
 from flotilla.pydantic_ai import Durability
-from shops import events_of, refusal_of, result_of
+from model_server import call_of
+from shops import events_of, reason_for_pause, refusal_of, result_of
 
 pytestmark = pytest.mark.flotilla
 
@@ -180,3 +181,42 @@ async def test_a_replay_needs_no_key_and_writes_no_edited_prompt_to_the_session(
             await flotilla.agents.answer(run, request.id, True)
             await run.result(timeout=8)
         assert await memory.get_items() == before
+
+
+@pytest.mark.parametrize("mistake", ["session", "file"])
+async def test_a_delegates_mistake_pauses_the_run_instead_of_becoming_text(mistake, tmp_path, caplog):
+    def instructions(context, agent):
+        return (tmp_path / "prompt").write_text("Be brief.") and "Be brief."
+
+    @flotilla.workflow
+    async def support() -> None:
+        await openai_agents.run(runners.shop(tools=[delegate]), "expert")
+
+    with contextlib.closing(agents.SQLiteSession("ann")) as memory:
+        expert = runners.shop(instructions=instructions if mistake == "file" else None)
+        delegate = expert.as_tool("expert", "Asks.", session=memory if mistake == "session" else None)
+        async with asyncio.timeout(30), flotilla.Node([support], memory=True) as node:
+            reason = await reason_for_pause(await node.start(support))
+    caplog.clear()
+    assert ("session" if mistake == "session" else "instructions") in reason
+
+
+async def test_the_plain_runner_refuses_a_model_without_a_wrapper(server):
+    reason = await refusal_of(lambda script: agents.Runner.run(agents.Agent(name="guard", model="mock"), script))
+    assert ("openai_agents.model" in reason, server.requests) == (True, [])
+
+
+async def test_a_huge_integer_passes_between_the_model_and_a_tool(server):
+    async def count(number: int) -> int:
+        return number
+
+    server.replies = [(call_of("count", f'{{"number": {2**70}}}'), "")]
+    assert await result_of(runners.output(runners.shop(tools=[openai_agents.tool(count)])), "count") == f"Done: {2**70}"
+
+
+async def test_a_dict_that_would_come_back_as_a_file_is_refused():
+    async def fetch() -> list[dict[str, str]]:
+        return [{"kind": "binary", "data": "aGk=", "media_type": "text/plain", "owner": "ann"}]
+
+    with pytest.raises(flotilla.RunFailed, match="as a file"):
+        await result_of(typed.output(typed.shop(tools=[fetch])), "fetch")

@@ -1,6 +1,5 @@
 """Durable graphs of LangGraph. The graph is workflow code, and model requests and tool calls are steps."""
 
-import base64
 import dataclasses
 import functools
 import uuid
@@ -16,10 +15,8 @@ from langchain_core.outputs import ChatGeneration, ChatResult
 from langchain_core.runnables.config import ensure_config, var_child_runnable_config
 from langchain_core.tools import BaseTool
 from langgraph.checkpoint.memory import InMemorySaver
-from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 from langgraph.errors import GraphBubbleUp
 from langgraph.prebuilt import ToolRuntime
-from langgraph.types import Command
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
@@ -27,25 +24,26 @@ from ._encoding import Duration
 from ._execution import in_workflow, required
 from ._steps import Retry
 from .agents import MODEL_RETRY, ApprovalAnswer, ToolCall, _langgraph_hooks, _langgraph_outputs, text_writer
-from .agents._aliases import copied, first_difference
+from .agents._aliases import copied
 from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, check_plain_call, refuse, refuse_in_step, request_model
 from .agents._context import encoded_members, own_context, unchangeable
-from .agents._langgraph_nodes import once
-from .agents._langgraph_repeats import RUNTIME, check_start
+from .agents._langgraph_nodes import keeping_captures, once
+from .agents._langgraph_repeats import RUNTIME, check_start, node_of, running_node
+from .agents._langgraph_results import class_name, dump, load, shown_of
 from .agents._langgraph_states import StateCopies
 from .agents._langgraph_streams import EMPTY, Tokens, is_hidden, prepared, withheld_answers
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model
-from .errors import Rejected, Unencodable, WrongState
+from .errors import Rejected, WrongState
 
 __all__ = ["checkpointer", "model", "tool"]
 
 M = TypeVar("M", bound=BaseChatModel)
 
 _INPUTS = ("human", "user", "tool")
-_SERIALIZER = JsonPlusSerializer()
+_INTERNAL = ("__pregel", "checkpoint_")
 
 _langgraph_hooks.install()
 _langgraph_outputs.install()
@@ -77,7 +75,7 @@ def _detach(config: Any) -> Any:
     detached["configurable"] = {
         name: item
         for name, item in detached["configurable"].items()
-        if name == RUNTIME or not name.startswith(("__pregel", "checkpoint_"))
+        if name == RUNTIME or not name.startswith(_INTERNAL)
     }
     if runtime := detached["configurable"].get(RUNTIME):
         detached["configurable"][RUNTIME] = runtime.override(stream_writer=_discard)
@@ -249,8 +247,9 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         return base.run(self, *args, **kwargs)
 
     async def ainvoke(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
-        # A subclass hands a plain function to `run`.
-        return await (BaseTool if in_workflow() else base).ainvoke(self, *args, **kwargs)
+        # LangChain's subclasses hand a plain function to `run`. An application's own methods may check access.
+        is_stock = all(each.__module__.startswith("langchain_core.") for each in (base.invoke, base.ainvoke))
+        return await (BaseTool if in_workflow() and is_stock else base).ainvoke(self, *args, **kwargs)
 
     async def arun(self: BaseTool, tool_input: Any, *args: Any, **kwargs: Any) -> Any:
         def execute(input: object, **changes: object) -> Any:
@@ -261,35 +260,39 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
             return await execute(tool_input)
         config = ensure_config(kwargs.get("config"))
         shown = self._filter_injected_args(tool_input) if isinstance(tool_input, dict) else tool_input
-        call = ToolCall(kwargs.get("tool_call_id") or "", self.name, to_jsonable_python(shown, fallback=_class_name))
-        injected = _injected(tool_input, call)
+        call = ToolCall(kwargs.get("tool_call_id") or "", self.name, to_jsonable_python(shown, fallback=class_name))
+        node = node_of(config)
+        injected = _injected(tool_input, call, config)
         identity = digest([call, injected])
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
-        async def start(config: Any) -> Any:
+        async def start(counting: Any) -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
             denied = await denial(call, "invalid" if arguments is None else "inline" if options.inline else "step")
             if denied is not None:
                 return _Denied(denied)
             if options.at_most_once:
-                check_start(config, call.name, identity)
+                check_start(counting, call.name, identity)
             draw = functools.partial(argument_defaults, call.name, arguments or {}, call.arguments)
             with pending_defaults(
-                dict(await once(config, "defaults", identity, lambda _: draw())) if arguments else {}
+                dict(await once(counting, "defaults", identity, lambda _: draw())) if arguments else {}
             ):
-                return await _call(call, execute, tool_input, own, config, closure)
+                return await _call(
+                    call, execute, tool_input, own, counting if node is config else config, closure, injected
+                )
 
         answer = await once(config, "approval", identity, lambda _: approve(call, timeout)) if needs_approval else None
         if answer is None or answer.approved:
             # Other injected data make another call, which must not take the place of an at-most-once one.
             key, detail = (digest(call), identity) if options.at_most_once else (identity, "")
-            outcome = await once(config, "tool", key, start, not options.at_most_once, detail, call.name)
+            with keeping_captures(node, call.name, identity, closure if options.inline else None):
+                outcome = await once(config, "tool", key, start, not options.at_most_once, detail, call.name)
             answer = outcome.answer if isinstance(outcome, _Denied) else None
         if answer is not None:
             if kwargs.get("tool_call_id") is None:
                 raise Rejected(answer.reason)
             return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
-        return outcome if options.inline else _load(deepcopy(outcome))
+        return outcome if options.inline else load(deepcopy(outcome))
 
     def _to_args_and_kwargs(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
         positional, named = base._to_args_and_kwargs(self, *args, **kwargs)
@@ -299,12 +302,19 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
     return _extended(inner, "tool", run, ainvoke, arun, _to_args_and_kwargs)
 
 
-def _injected(input: Any, call: ToolCall) -> dict[str, str]:
-    """Returns the injected data of a direct call, which has no ID to tell it from others."""
-    if call.call_id or not isinstance(input, dict):
+def _injected(input: Any, call: ToolCall, config: Any) -> dict[str, str]:
+    """Returns the injected data and own settings of a direct call, which has no ID to tell it from others."""
+    if call.call_id:
         return {}
-    members = encoded_members({name: item for name, item in input.items() if name not in call.arguments})
-    return {name: data.decode() for name, data in members.items()}
+    inherited = (running_node.get() or {}).get("configurable", {})
+    given = {
+        f"config {name}": item
+        for name, item in config["configurable"].items()
+        if item is not inherited.get(name) and not name.startswith(_INTERNAL)
+    }
+    if isinstance(input, dict):
+        given |= {name: item for name, item in input.items() if name not in call.arguments}
+    return {name: data.decode() for name, data in encoded_members(given).items()}
 
 
 def _arguments(tool: BaseTool, input: Any, call: ToolCall) -> dict[str, Any] | None:
@@ -317,10 +327,16 @@ def _arguments(tool: BaseTool, input: Any, call: ToolCall) -> dict[str, Any] | N
 
 
 async def _call(
-    call: ToolCall, execute: Callable[..., Any], input: Any, options: Options, config: Any, closure: object
+    call: ToolCall,
+    execute: Callable[..., Any],
+    input: Any,
+    options: Options,
+    config: Any,
+    closure: object,
+    injected: object,
 ) -> Any:
     if options.inline:
-        return await call_tool(call, lambda: execute(input, config=config), options, _shown, waits=(GraphBubbleUp,))
+        return await call_tool(call, lambda: execute(input, config=config), options, shown_of, waits=(GraphBubbleUp,))
 
     async def invoke() -> Any:
         detached, given = _detach(config), input
@@ -350,51 +366,15 @@ async def _call(
             raise
         states.check(call.name, result)
         check_settings()
-        return _dump(result)
+        return dump(result)
 
     context = getattr(config["configurable"].get(RUNTIME), "context", None)
     return await call_tool(
         call,
         invoke,
         options,
-        lambda recorded: _shown(_load(recorded)),
+        lambda recorded: shown_of(load(recorded)),
         context,
         closure=closure,
-        hidden=_injected(input, call),
+        hidden=injected,
     )
-
-
-def _class_name(value: object) -> str:
-    return type(value).__name__
-
-
-def _shown(result: object) -> tuple[object, bool]:
-    if isinstance(result, Command) and isinstance(result.update, dict):
-        messages = result.update.get("messages")
-        result = messages[-1] if isinstance(messages, list) and messages else result
-    if isinstance(result, ToolMessage):
-        return result.content, result.status == "error"
-    return result if isinstance(result, str) else _class_name(result), False
-
-
-def _dump(result: object) -> Any:
-    """A plain message stays readable. Commands and artifacts need LangGraph's own format to keep their types."""
-    if isinstance(result, ToolMessage) and result.artifact is None:
-        return to_jsonable_python(message_to_dict(result))
-    if isinstance(result, ToolMessage):
-        # Inside its message, an artifact's models would become dicts.
-        return _dump(result.model_copy(update={"artifact": None})) | {"artifact": _dump(result.artifact)}
-    try:
-        kind, data = _SERIALIZER.dumps_typed(result)
-    except TypeError as error:
-        raise Unencodable(f"the result of a tool cannot be recorded: {error}") from None
-    if path := first_difference(result, _SERIALIZER.loads_typed((kind, data)), "result"):
-        raise Unencodable(f"LangGraph's serializer would change {path} of a tool; return plain JSON in its place")
-    return {"format": kind, "data": base64.b64encode(data).decode()}
-
-
-def _load(recorded: dict[str, Any]) -> Any:
-    if "format" in recorded:
-        return _SERIALIZER.loads_typed((recorded["format"], base64.b64decode(recorded["data"])))
-    message = messages_from_dict([recorded])[0]
-    return message.model_copy(update={"artifact": _load(recorded["artifact"])}) if "artifact" in recorded else message

@@ -43,6 +43,7 @@ from .agents._approvals import approve, denial
 from .agents._calls import Options, call_tool, check_plain_call, refuse, refuse_in_step, request_model
 from .agents._context import own_context
 from .agents._decisions import needs_same_approvals
+from .agents._events import has_large_number
 from .agents._openai_mcp import DURABLE, mcp_server
 from .agents._openai_sessions import DurableSession
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults, with_defaults
@@ -66,9 +67,6 @@ async def run(agent: Agent[Any], input: Any, *, approval_timeout: Duration | Non
         return result
     config = options.pop("run_config", None) or {}
     config = agents.RunConfig(**config) if isinstance(config, dict) else config
-    _check_agent(agent, config.model, set())
-    if not isinstance(options.get("session"), DurableSession | None):
-        refuse("every replay would repeat the writes of this session; wrap it in flotilla.openai_agents.session")
     # An approval starts the runner again, which reads and writes the session in other portions.
     outer = needs_same_approvals.get()
     needs_same_approvals.set(outer or options.get("session") is not None)
@@ -116,6 +114,11 @@ _first_agent = ContextVar("flotilla.first_agent", default="")
 @functools.wraps(_run)
 async def _run_checked(self: AgentRunner, starting_agent: Agent[Any], *args: Any, **kwargs: Any) -> RunResult:
     """The SDK starts the delegates of `as_tool` itself, and not through `run`."""
+    if in_workflow():
+        config = kwargs.get("run_config") or {}
+        _check_agent(starting_agent, config.get("model") if isinstance(config, dict) else config.model, set())
+        if not isinstance(kwargs.get("session"), DurableSession | None):
+            refuse("every replay would repeat the writes of this session; wrap it in flotilla.openai_agents.session")
     outer = _first_agent.get()
     _first_agent.set(starting_agent.name)
     try:
@@ -474,6 +477,8 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         """The model reads `str(result)`, so a result that does not come back with that text is recorded as it."""
         with contextlib.suppress(Exception):
             plain = json.loads(json.dumps(to_jsonable_python(result), allow_nan=False))
+            if has_large_number(plain):
+                return {"output": str(result)}
             is_structured = agents.ItemHelpers._convert_tool_output_as_structured(result) is not None
             if str(plain) == str(result) or is_structured or self._inner.output_json_schema:
                 return {"output": plain}

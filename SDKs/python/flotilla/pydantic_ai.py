@@ -124,6 +124,13 @@ async def _admitted(name: str, ctx: RunContext[Any], start: str) -> ToolCall:
     return call
 
 
+def _resembles_file(result: object) -> bool:
+    if isinstance(result, dict):
+        is_file = result.get("kind") == "binary" and {"data", "media_type"} <= result.keys()
+        return is_file or any(map(_resembles_file, result.values()))
+    return isinstance(result, list | tuple) and any(map(_resembles_file, result))
+
+
 _call_function = FunctionToolset.call_tool
 
 
@@ -132,7 +139,10 @@ async def _call_inline(self: Any, name: str, tool_args: dict[str, Any], ctx: Run
     if not in_workflow():
         if isinstance(function := getattr(self.tools.get(name), "function", None), Step):
             check_plain_call(name, Options(at_most_once=function._at_most_once))
-        return await _call_function(self, name, tool_args, ctx, tool)
+        result = await _call_function(self, name, tool_args, ctx, tool)
+        if _usage.get() is not None and _resembles_file(getattr(result, "return_value", result)):
+            raise Unencodable(f"pydantic-ai would restore a dict of tool '{name}' as a file; rename its key 'kind'")
+        return result
     if tool.tool_def.timeout is not None or self.timeout is not None:
         refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
     call = await _admitted(name, ctx, "inline")

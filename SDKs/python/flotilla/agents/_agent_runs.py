@@ -130,6 +130,8 @@ class AgentRun:
         except BaseException as problem:
             if self._execution.is_over:
                 raise
+            # The framework of an outer agent would turn refused I/O into text for its model.
+            self._execution.pause_if_refused(problem)
             self._note(problem)
             self.lose(self, problem)
             await self._end(problem)

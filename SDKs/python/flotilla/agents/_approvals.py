@@ -14,7 +14,7 @@ from .._session import path
 from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut
 from ._agent_runs import noting, proceed
 from ._decisions import decisions
-from ._events import ApprovalAnswer, ApprovalRequest, ToolCall, events
+from ._events import ApprovalAnswer, ApprovalRequest, ToolCall, events, has_large_number
 from ._replay import digest
 
 _DENIED = "The tool call was denied."
@@ -56,7 +56,8 @@ async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | N
     id = (await uuid(f"approval:{name}:{digest(arguments)}")).hex
     decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
     await checkpoint(f"approval:{id}", decision.token)
-    await events.emit(ApprovalRequest(id, call_id, name, arguments, decision.token))
+    shown = str(arguments) if has_large_number(arguments) else arguments
+    await events.emit(ApprovalRequest(id, call_id, name, shown, decision.token))
     try:
         approved = await decision.result()
         outcome = ApprovalAnswer(id, approved, "" if approved else _DENIED)

@@ -18,7 +18,7 @@ from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool, unr
 from ._context import Changes, lock_of, lost, watching_captures
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
-from ._events import ToolCall, ToolResult, events, well_formed
+from ._events import ToolCall, ToolResult, events, has_large_number, well_formed
 from ._replay import digest
 from ._retries import retry_after
 
@@ -207,7 +207,7 @@ async def call_tool(
     identity = call.call_id if has_stable_id else "", digest([call.arguments, hidden] if hidden else call.arguments)
     if not options.stream:
         call = dataclasses.replace(call, arguments=None)
-    elif len(arguments := _text(call.arguments)) > _SHOWN_MAX:
+    elif len(arguments := _text(call.arguments)) > _SHOWN_MAX or has_large_number(call.arguments):
         call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
 
     async def announced() -> Any:

@@ -238,7 +238,8 @@ def lost() -> dict[str, Any]:
     raise WrongState("a tool has failed, and a restart has lost its large change to its context")
 
 
-def _captured(function: Any) -> dict[str, bytes]:
+def captured(function: Any) -> dict[str, bytes]:
+    """Returns the JSON of the variables that a function captures."""
     values: dict[str, bytes] = {}
     if inspect.isfunction(function := inspect.unwrap(function)):
         for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
@@ -251,9 +252,9 @@ def _captured(function: Any) -> dict[str, bytes]:
 @contextlib.contextmanager
 def watching_captures(tool: str, function: object) -> Iterator[None]:
     """Warns if a variable that a function captures changes. It is no error, since the workflow may have done that."""
-    before = _captured(function)
+    before = captured(function)
     yield
-    for name, data in _captured(function).items():
+    for name, data in captured(function).items():
         if before.get(name, data) != data:
             warn(
                 f"variable '{name}' has changed while tool '{tool}' ran, and a replay lacks what a tool changes; "

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import Any, Literal
@@ -83,6 +84,15 @@ def well_formed(plain: Any) -> Any:
     if isinstance(plain, dict):
         return {well_formed(key): well_formed(item) for key, item in plain.items()}
     return [*map(well_formed, plain)] if isinstance(plain, list) else plain
+
+
+def has_large_number(plain: object) -> bool:
+    """Whether parsed JSON has a number that the engine refuses to record."""
+    if isinstance(plain, dict | list):
+        return any(map(has_large_number, plain.values() if isinstance(plain, dict) else plain))
+    if isinstance(plain, float):
+        return not math.isfinite(plain)
+    return isinstance(plain, int) and not -(2**63) <= plain < 2**64
 
 
 async def emit_text(text: str) -> None:

@@ -19,6 +19,7 @@ from langchain_core.runnables import RunnableWithFallbacks
 from langchain_core.runnables.config import ensure_config
 from langchain_core.runnables.retry import RunnableRetry
 from langchain_core.tracers.context import register_configure_hook
+from langgraph._internal._runnable import RunnableCallable
 from langgraph.checkpoint.base.id import uuid6
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
@@ -31,10 +32,20 @@ from .. import _loop
 from .._execution import in_workflow, running
 from .._workflows import current_run
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
-from ._calls import refuse
+from ._calls import refuse, refuse_in_step
+from ._decisions import decisions
 from ._langgraph_interrupts import interrupt_ids
 from ._langgraph_nodes import has_idle_timeout
-from ._langgraph_repeats import check_retry, failed_tasks, interrupted_tasks, note_checkpoint, outer_nodes, run_of
+from ._langgraph_repeats import (
+    check_retry,
+    failed_tasks,
+    interrupted_tasks,
+    node_of,
+    note_checkpoint,
+    outer_nodes,
+    run_of,
+    running_node,
+)
 from ._replay import count, local, stable_id
 
 #: The key in the metadata of wrapped models and tools.
@@ -53,6 +64,12 @@ class Saver(InMemorySaver):
         if name in _SAVED and in_workflow():
             return getattr(local(self._key, InMemorySaver), name)
         return super().__getattribute__(name)
+
+    def get_tuple(self, config: Any) -> Any:
+        if not in_workflow():
+            # All runs would share the threads of the process, until it ends.
+            refuse_in_step("the workflow's checkpointer cannot keep threads")
+        return super().get_tuple(config)
 
     def put(self, config: Any, checkpoint: Any, metadata: Any, new_versions: Any) -> Any:
         if in_workflow():
@@ -100,7 +117,15 @@ def _is_replayed() -> bool:
 
 
 def _message_id() -> uuid.UUID:
-    return stable_id("message") if _is_replayed() else uuid.uuid4()
+    if not _is_replayed():
+        return uuid.uuid4()
+    seeds = _message_seeds()
+    return uuid.uuid5(uuid.UUID(seeds[0]), str(count("message"))) if seeds else stable_id("message")
+
+
+def _message_seeds() -> list[str]:
+    """The first graph records one, so that the messages keep their IDs in a fork."""
+    return local("message seeds", list)
 
 
 def _checkpoint_id(*args: Any, **kwargs: Any) -> uuid.UUID:
@@ -119,6 +144,7 @@ def _monotonic() -> float:
 
 
 _enter, _tick, _should_retry_on = AsyncPregelLoop.__aenter__, AsyncPregelLoop.tick, _retry._should_retry_on
+_invoke = RunnableCallable.ainvoke
 _commit, _prepare_retry, _run_timed = PregelRunner.commit, _retry._reset_interrupt_counter, _retry._arun_with_timeout
 
 
@@ -140,7 +166,19 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
         refuse("a replay would skip the nodes that this graph has cached; compile it without a cache")
     if in_workflow() and isinstance(answers := getattr(self.input, "resume", None), dict):
         interrupt_ids().check(answers)
+    if in_workflow() and not _message_seeds():
+        _message_seeds().append(await decisions().fixed("message seed", str(stable_id("seed"))))
     return await _enter(self)
+
+
+async def _invoke_noted(self: RunnableCallable, input: Any, config: Any = None, **kwargs: Any) -> Any:
+    outer = running_node.get()
+    if in_workflow() and config and "configurable" in config and run_of(config):
+        running_node.set(config)
+    try:
+        return await _invoke(self, input, config, **kwargs)
+    finally:
+        running_node.set(outer)
 
 
 async def _run_timed_noted(task: Any, config: Any, timeout: Any, *args: Any, **kwargs: Any) -> Any:
@@ -197,7 +235,7 @@ def _as_agent_run(method: Any) -> Any:
 
 def _as_streamed_agent_run(method: Any) -> Any:
     async def parts(inner: Any) -> AsyncIterator[Any]:
-        before, caller = outer_nodes.get(), ensure_config()
+        before, caller = outer_nodes.get(), node_of(ensure_config())
         async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
             while True:
                 # A generator shares its reader's context, and the reader's own calls are no part of the run.
@@ -244,6 +282,7 @@ def install() -> None:
             names.update({name: item for name, item in replacements.items() if name in names})
     AsyncPregelLoop.__aenter__ = _enter_checked  # type: ignore[method-assign, assignment]
     AsyncPregelLoop.tick = _tick_checked  # type: ignore[method-assign, assignment]
+    RunnableCallable.ainvoke = _invoke_noted  # type: ignore[method-assign]
     PregelRunner.commit = _commit_noted  # type: ignore[method-assign]
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
     RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]

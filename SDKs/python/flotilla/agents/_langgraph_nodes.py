@@ -3,11 +3,12 @@
 import asyncio
 import bisect
 import collections
+import contextlib
 import dataclasses
 import functools
 import itertools
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
 
@@ -18,7 +19,8 @@ from ..errors import WrongState
 from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
 from ._calls import refuse
-from ._langgraph_repeats import failed_tasks, interrupted_tasks, run_of
+from ._context import captured
+from ._langgraph_repeats import failed_tasks, interrupted_tasks, node_of, run_of
 from ._replay import count, local
 
 _SCRATCHPAD = "__pregel_scratchpad"
@@ -182,6 +184,24 @@ def _noting_counters(config: Any, drawn: list[tuple[str, int]]) -> Any:
     return config | {"configurable": config["configurable"] | {_SCRATCHPAD: noting}}
 
 
+@contextlib.contextmanager
+def keeping_captures(config: Any, name: str, identity: str, function: object) -> Iterator[None]:
+    """Encloses an inline tool's call. A node that runs again has new variables, which a remembered call skips."""
+    before, run = captured(function), run_of(config)
+    yield
+    after = captured(function)
+    first, changed = local(
+        ("captures", run and run.task_id, identity),
+        lambda: (function, {key: data for key, data in before.items() if after.get(key) != data}),
+    )
+    for key, data in changed.items() if run and first is not function else ():
+        if after.get(key) == data:
+            raise WrongState(
+                f"a node runs again, and variable '{key}' lacks the change that inline tool '{name}' has made; "
+                "return that from the tool, or interrupt in a later node"
+            )
+
+
 async def once(
     config: Any,
     kind: str,
@@ -195,7 +215,7 @@ async def once(
     proceed()
     if has_idle_timeout.get() and kind in ("model", "tool"):
         refuse("a node's idle_timeout cannot see a step's progress; use run_timeout, or the timeouts of flotilla.Retry")
-    run = run_of(config)
+    run = run_of(config := node_of(config))
     if run is None or _SCRATCHPAD not in config["configurable"]:
         return await start(config)
     node = local(("node", run.checkpoint_ns, run.task_id), _Node)

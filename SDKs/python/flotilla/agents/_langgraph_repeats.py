@@ -11,11 +11,18 @@ RUNTIME = "__pregel_runtime"
 
 #: The configs of the nodes that run the current graph, from the outermost.
 outer_nodes: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.outer_nodes", default=())
+#: The config of the running node.
+running_node: ContextVar[Any] = ContextVar("flotilla.running_node", default=None)
 
 
 def run_of(config: Any) -> Any:
     """Returns the `ExecutionInfo` of a config's node, or None."""
     return getattr(config["configurable"].get(RUNTIME), "execution_info", None)
+
+
+def node_of(config: Any) -> Any:
+    """Returns the config of a call's node. A caller's own `configurable` replaces all that LangGraph has put there."""
+    return config if run_of(config) else running_node.get() or config
 
 
 def failed_tasks() -> set[str]:
