@@ -7,11 +7,12 @@ from langchain.agents import create_agent
 from langchain_core.runnables import RunnableConfig, RunnableLambda
 from langchain_core.tools import BaseTool
 from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.types import Command
 
 import flotilla
 from flotilla.langgraph import checkpointer, tool
 from shops import echo, result_of
-from test_langgraph import chat, confirm, output, result_of_node
+from test_langgraph import THREAD, chat, confirm, output, result_of_node
 
 pytestmark = pytest.mark.flotilla
 
@@ -102,3 +103,36 @@ async def test_a_resumed_node_does_not_continue_without_an_inline_tools_change_t
 
     with pytest.raises(flotilla.RunFailed, match="'cart'"):
         await result_of_node(body)
+
+
+async def test_an_agent_in_a_step_ignores_the_checkpointer_that_it_inherits():
+    @flotilla.step
+    async def ask(state) -> dict[str, str]:
+        return {"answer": (await inner.ainvoke({"messages": ["hi"]}))["messages"][-1].content}
+
+    inner = create_agent(chat())
+    graph = StateGraph(dict).add_node("ask", ask).add_edge(START, "ask").compile(checkpointer())
+    assert await result_of(lambda _: graph.ainvoke({}, THREAD)) == {"answer": "Done: "}
+
+
+@pytest.mark.parametrize("mode", ["values", "messages"])
+@pytest.mark.parametrize("wrap", [lambda node: node, RunnableLambda], ids=["function", "runnable"])
+async def test_equal_settings_make_the_same_call_in_any_kind_of_node(wrap, mode):
+    @tool(at_most_once=True)
+    async def charge(order: str) -> None:
+        """Charges."""
+        charged.append(order)
+
+    async def node(state):
+        await charge.ainvoke({"order": "inherited"})
+        await charge.ainvoke({"order": "own"}, {"configurable": {"user": state["user"]}})
+        confirm()
+
+    async def shop(_):
+        settings = THREAD["configurable"] | {"user": "ann"}
+        await graph.ainvoke({"user": "ann"}, {"configurable": settings}, stream_mode=mode)
+        await graph.ainvoke(Command(resume="yes"), {"configurable": settings | {"approver": "bob"}}, stream_mode=mode)
+
+    charged, graph = [], StateGraph(dict).add_node("node", wrap(node)).add_edge(START, "node").compile(checkpointer())
+    await result_of(shop)
+    assert charged == ["inherited", "own"]

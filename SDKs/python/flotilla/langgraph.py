@@ -242,7 +242,10 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
 
     def run(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
         if in_workflow():
-            refuse(f"a workflow cannot wait in the invoke of tool '{self.name}'; await ainvoke")
+            refuse(
+                f"a workflow cannot wait in the invoke of tool '{self.name}'; await ainvoke, "
+                "and give the tool a coroutine if its class overrides one of those methods"
+            )
         check_options()
         return base.run(self, *args, **kwargs)
 
@@ -262,8 +265,9 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         shown = self._filter_injected_args(tool_input) if isinstance(tool_input, dict) else tool_input
         call = ToolCall(kwargs.get("tool_call_id") or "", self.name, to_jsonable_python(shown, fallback=class_name))
         node = node_of(config)
-        injected = _injected(tool_input, call, config)
-        identity = digest([call, injected])
+        injected = _injected(tool_input, call)
+        # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.
+        identity = digest([call, injected, {} if call.call_id else _own_settings(config)])
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
         async def start(counting: Any) -> Any:
@@ -302,19 +306,21 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
     return _extended(inner, "tool", run, ainvoke, arun, _to_args_and_kwargs)
 
 
-def _injected(input: Any, call: ToolCall, config: Any) -> dict[str, str]:
-    """Returns the injected data and own settings of a direct call, which has no ID to tell it from others."""
-    if call.call_id:
+def _injected(input: Any, call: ToolCall) -> dict[str, str]:
+    """Returns the injected data of a direct call, which has no ID to tell it from others."""
+    if call.call_id or not isinstance(input, dict):
         return {}
-    inherited = (running_node.get() or {}).get("configurable", {})
-    given = {
-        f"config {name}": item
-        for name, item in config["configurable"].items()
-        if item is not inherited.get(name) and not name.startswith(_INTERNAL)
-    }
-    if isinstance(input, dict):
-        given |= {name: item for name, item in input.items() if name not in call.arguments}
-    return {name: data.decode() for name, data in encoded_members(given).items()}
+    members = encoded_members({name: item for name, item in input.items() if name not in call.arguments})
+    return {name: data.decode() for name, data in members.items()}
+
+
+def _own_settings(config: Any) -> dict[str, bytes]:
+    """Returns the data in a config that differ from those of the running node."""
+    own, inherited = (
+        encoded_members({name: item for name, item in each["configurable"].items() if not name.startswith(_INTERNAL)})
+        for each in (config, running_node.get() or config)
+    )
+    return {name: data for name, data in own.items() if data != inherited.get(name)}
 
 
 def _arguments(tool: BaseTool, input: Any, call: ToolCall) -> dict[str, Any] | None:

@@ -19,7 +19,7 @@ from langchain_core.runnables import RunnableWithFallbacks
 from langchain_core.runnables.config import ensure_config
 from langchain_core.runnables.retry import RunnableRetry
 from langchain_core.tracers.context import register_configure_hook
-from langgraph._internal._runnable import RunnableCallable
+from langgraph._internal._runnable import RunnableSeq
 from langgraph.checkpoint.base.id import uuid6
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
@@ -28,7 +28,7 @@ from langgraph.pregel._loop import AsyncPregelLoop
 from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
 
-from .. import _loop
+from .. import _attempts, _loop
 from .._execution import in_workflow, running
 from .._workflows import current_run
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
@@ -66,15 +66,26 @@ class Saver(InMemorySaver):
         return super().__getattribute__(name)
 
     def get_tuple(self, config: Any) -> Any:
-        if not in_workflow():
-            # All runs would share the threads of the process, until it ends.
-            refuse_in_step("the workflow's checkpointer cannot keep threads")
-        return super().get_tuple(config)
+        return super().get_tuple(config) if _is_saved(config) else None
 
     def put(self, config: Any, checkpoint: Any, metadata: Any, new_versions: Any) -> Any:
         if in_workflow():
             note_checkpoint(config, metadata.get("source"))
-        return super().put(config, checkpoint, metadata, new_versions)
+        return super().put(config, checkpoint, metadata, new_versions) if _is_saved(config) else config
+
+    def put_writes(self, config: Any, *args: Any, **kwargs: Any) -> None:
+        if _is_saved(config):
+            super().put_writes(config, *args, **kwargs)
+
+
+def _is_saved(config: Any) -> bool:
+    """In a step, all runs would share the threads of the process. A graph that only inherits the saver needs none."""
+    if in_workflow() or _attempts.current.get() is None:
+        return True
+    if not config["configurable"].get("checkpoint_ns"):
+        refuse_in_step("the workflow's checkpointer cannot keep threads")
+        return True
+    return False
 
 
 _SAVED = frozenset(vars(InMemorySaver())) - {"serde", "stack"}
@@ -144,7 +155,7 @@ def _monotonic() -> float:
 
 
 _enter, _tick, _should_retry_on = AsyncPregelLoop.__aenter__, AsyncPregelLoop.tick, _retry._should_retry_on
-_invoke = RunnableCallable.ainvoke
+_invoke, _stream = RunnableSeq.ainvoke, RunnableSeq.astream
 _commit, _prepare_retry, _run_timed = PregelRunner.commit, _retry._reset_interrupt_counter, _retry._arun_with_timeout
 
 
@@ -171,14 +182,28 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
     return await _enter(self)
 
 
-async def _invoke_noted(self: RunnableCallable, input: Any, config: Any = None, **kwargs: Any) -> Any:
+@contextlib.contextmanager
+def _in_node(config: Any) -> Iterator[None]:
     outer = running_node.get()
     if in_workflow() and config and "configurable" in config and run_of(config):
         running_node.set(config)
     try:
-        return await _invoke(self, input, config, **kwargs)
+        yield
     finally:
         running_node.set(outer)
+
+
+async def _invoke_node(self: RunnableSeq, input: Any, config: Any = None, **kwargs: Any) -> Any:
+    with _in_node(config):
+        return await _invoke(self, input, config, **kwargs)
+
+
+async def _stream_node(self: RunnableSeq, input: Any, config: Any = None, **kwargs: Any) -> AsyncIterator[Any]:
+    inner: Any = _stream(self, input, config, **kwargs)
+    with _in_node(config):
+        async with contextlib.aclosing(inner):
+            async for part in inner:
+                yield part
 
 
 async def _run_timed_noted(task: Any, config: Any, timeout: Any, *args: Any, **kwargs: Any) -> Any:
@@ -282,7 +307,7 @@ def install() -> None:
             names.update({name: item for name, item in replacements.items() if name in names})
     AsyncPregelLoop.__aenter__ = _enter_checked  # type: ignore[method-assign, assignment]
     AsyncPregelLoop.tick = _tick_checked  # type: ignore[method-assign, assignment]
-    RunnableCallable.ainvoke = _invoke_noted  # type: ignore[method-assign]
+    RunnableSeq.ainvoke, RunnableSeq.astream = _invoke_node, _stream_node  # type: ignore[method-assign]
     PregelRunner.commit = _commit_noted  # type: ignore[method-assign]
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
     RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]

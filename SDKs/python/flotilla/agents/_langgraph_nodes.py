@@ -196,10 +196,11 @@ def keeping_captures(config: Any, name: str, identity: str, function: object) ->
     )
     for key, data in changed.items() if run and first is not function else ():
         if after.get(key) == data:
-            raise WrongState(
-                f"a node runs again, and variable '{key}' lacks the change that inline tool '{name}' has made; "
-                "return that from the tool, or interrupt in a later node"
-            )
+            with noting():
+                raise WrongState(
+                    f"a node runs again, and variable '{key}' lacks a change from the call of inline tool '{name}'; "
+                    "return that from the tool, or interrupt in a later node"
+                )
 
 
 async def once(
