@@ -78,7 +78,7 @@ async def test_a_lost_bound_of_a_deque_is_reported(caplog):
     caplog.clear()
 
 
-async def test_a_models_private_lock_makes_its_tools_take_turns():
+async def test_a_models_private_lock_serializes_its_tools():
     async def pay(account, number):
         async with account._lock:
             if account.budget >= 80:

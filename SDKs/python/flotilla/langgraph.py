@@ -119,7 +119,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         schema: Any = kwargs.get("response_format")
         is_typed = hasattr(schema, "model_validate_json")
         is_live = stream and not is_hidden({"callbacks": run_manager})
-        # Middleware tags the code around a request. A tag on the model itself hides its answer for good.
+        # Middleware tags the code around a request. A tag on the model itself hides its answer permanently.
         is_withheld = stream and is_hidden(ensure_config()) and not is_hidden({"tags": self.tags})
 
         async def request() -> Any:
