@@ -280,3 +280,37 @@ async def test_a_later_node_may_pay_after_an_update_has_answered_for_an_earlier_
     graph = StateGraph(dict).add_sequence([review, finish]).add_edge(START, "review").compile(checkpointer())
     await result_of(shop)
     assert payments == ["A", "B"]
+
+
+@pytest.mark.parametrize("caller", ["model", "node", "inline tool"])
+async def test_a_resumed_node_does_not_pay_again_because_the_time_has_changed(pay, payments, caller):
+    async def body():
+        await asyncio.sleep(1)
+        now = str(await flotilla.now())
+        await pay.ainvoke((await bound.ainvoke([now, "pay"])).tool_calls[0] if caller == "model" else {"order": now})
+        confirm()
+
+    @tool(inline=True)
+    async def checkout() -> None:
+        """Checks out."""
+        await body()
+
+    bound = chat().bind_tools([pay])
+    with pytest.raises(flotilla.RunFailed, match="at-most-once tool 'pay'"):
+        await result_of_node((lambda: checkout.ainvoke({})) if caller == "inline tool" else body)
+    assert len(payments) == 1
+
+
+async def test_a_resumed_node_may_pay_after_an_inline_tool_that_has_paid(pay, payments):
+    @tool(inline=True)
+    async def deposit() -> None:
+        """Pays a deposit."""
+        await pay.ainvoke({"order": "deposit"})
+
+    async def body():
+        await deposit.ainvoke({})
+        confirm()
+        await pay.ainvoke({"order": "rest"})
+
+    await result_of_node(body)
+    assert payments == ["deposit", "rest"]

@@ -28,6 +28,9 @@ _COUNTERS = ("interrupt_counter", "call_counter", "subgraph_counter")
 #: Other code may keep the loop busy until a remembered call returns.
 _YIELDS_MAX = 1_000
 
+#: A call's enclosing inline tool, kind and identity, and then its occurrence.
+_Slot = tuple[tuple[Any, str, str], int]
+
 #: The enclosing inline tool. Its calls are counted apart, since they are skipped with it.
 _parent: ContextVar[object] = ContextVar("flotilla.parent", default=None)
 #: Whether an enclosing node has an idle timeout, which would take a long step for a stall.
@@ -46,6 +49,10 @@ class _Call:
     is_tool: bool
     #: The task of a tool that has started.
     started: list[asyncio.Task[Any]]
+    #: The number of the node's run that has made the call.
+    run_number: int
+    #: The name of the tool, if it is at most once.
+    unrepeatable: str
     #: Whether a fallback or a second try has made up for the call's failure.
     is_handled: bool = False
     #: Whether the node has called a tool after this call.
@@ -77,6 +84,10 @@ class _Call:
     @property
     def has_failed(self) -> bool:
         return self.task.done() and (self.task.cancelled() or self.task.exception() is not None)
+
+    @property
+    def may_have_worked(self) -> bool:
+        return bool(self.started) and (self.task.cancelled() or not self.has_failed)
 
     @property
     def has_finished_unseen(self) -> bool:
@@ -115,9 +126,9 @@ class _Node:
     def __init__(self) -> None:
         #: An inline tool of an earlier run may still make calls.
         self._runs: list[tuple[object, dict[object, set[int]]]] = []
-        self.calls: dict[tuple[object, int], _Call] = {}
+        self.calls: dict[_Slot, _Call] = {}
         #: The model requests that neither a tool's result nor an interrupt has followed.
-        self.unused: list[tuple[object, int]] = []
+        self.unused: list[_Slot] = []
 
     def taken(self, run: Any) -> dict[object, set[int]]:
         """Returns a run's occurrences of each call. LangGraph makes a new `ExecutionInfo` whenever it starts a node."""
@@ -134,7 +145,7 @@ class _Node:
         self._runs.append((run, taken := collections.defaultdict[object, set[int]](set)))
         return taken
 
-    def occurrence(self, run: Any, key: object, places: tuple[int, ...], detail: str) -> int:
+    def occurrence(self, run: Any, key: tuple[Any, str, str], places: tuple[int, ...], detail: str) -> int:
         """Prefers the call of the same branch, because remembered results change the order of the branches."""
 
         def likeness(index: int) -> int:
@@ -149,24 +160,33 @@ class _Node:
             self.calls[key, index].bypassed_in = run
         return next(index for index in itertools.count() if index not in taken and (key, index) not in self.calls)
 
-    async def check_new_tool(self, run: Any) -> None:
-        """Refuses a tool call that may stand for an earlier one, because a call that led to that has changed."""
+    def number_of(self, run: Any) -> int:
+        return next(number for number, (known, _) in enumerate(self._runs) if known is run)
 
-        def has_changed() -> bool:
-            return any(
-                each.bypassed_in is run and (each.is_tool or each.precedes_tool) and not each.has_failed
-                for (key, index), each in self.calls.items()
-                if index not in self.taken(run)[key]
-            )
+    def _is_reached(self, run: Any, slot: _Slot) -> bool:
+        """Whether a run has made a call again, or has got the remembered result of an inline tool around it."""
+        (key, index), parent = slot, self.calls.get(slot[0][0])
+        if index in self.taken(run)[key]:
+            return True
+        return parent is not None and parent.run_number < self.number_of(run) and self._is_reached(run, key[0])
 
-        if has_changed():
+    def _risk(self, run: Any, unrepeatable: str) -> str | None:
+        for slot, each in self.calls.items():
+            if each.bypassed_in is run and (each.is_tool or each.precedes_tool) and not each.has_failed:
+                if slot[1] not in self.taken(run)[slot[0]]:
+                    return "with another system prompt, model or injected argument, which could repeat its tool calls"
+            elif unrepeatable and each.unrepeatable == unrepeatable and each.run_number < self.number_of(run):
+                if each.may_have_worked and not self._is_reached(run, slot):
+                    return f"with other messages or arguments, and would repeat at-most-once tool '{unrepeatable}'"
+        return None
+
+    async def check_new_tool(self, run: Any, unrepeatable: str) -> None:
+        """Refuses a tool call that may stand for an earlier one, because that or a call before it has changed."""
+        if self._risk(run, unrepeatable):
             # Another branch may still make the earlier call.
             await local("remembered calls", _Remembered).turn(sys.maxsize)
-        if has_changed():
-            raise WrongState(
-                "a node runs again with another system prompt, model or injected argument, which could repeat its "
-                "tool calls; build those in an earlier node"
-            )
+        if risk := self._risk(run, unrepeatable):
+            raise WrongState(f"a node runs again {risk}; build those in an earlier node")
 
 
 def _noting_counters(config: Any, drawn: list[tuple[str, int]]) -> Any:
@@ -237,7 +257,7 @@ async def once(
             node.unused.clear()
         return result
 
-    known = node.calls.get(slot)
+    known, unrepeatable = node.calls.get(slot), "" if repeats_failure else name
     if known and known.has_finished_unseen:
         known.task = known.started[0]
     elif known and known.task.cancelled() and not repeats_failure:
@@ -247,7 +267,7 @@ async def once(
         known = None
     if known is None and kind == "tool":
         with noting():
-            await node.check_new_tool(run)
+            await node.check_new_tool(run, unrepeatable)
     for (other, index), each in node.calls.items() if kind == "tool" else ():
         each.precedes_tool |= index in node.taken(run)[other]
     if known and known.has_failed and not known.was_stopped and run.node_attempt == 1:
@@ -259,7 +279,14 @@ async def once(
             known.skip_numbers(config)
             drawn += known.drawn
         known = node.calls[slot] = _Call(
-            asyncio.create_task(call()), drawn, branch.places, detail, kind == "tool", started
+            asyncio.create_task(call()),
+            drawn,
+            branch.places,
+            detail,
+            kind == "tool",
+            started,
+            node.number_of(run),
+            unrepeatable,
         )
         known.task.add_done_callback(known.note_end)
         # The next run lacks this task, and must have the same places.
