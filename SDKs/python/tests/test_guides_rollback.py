@@ -50,7 +50,9 @@ async def test_a_strict_rollback_repeats_no_step_and_undoes_what_each_run_has_do
         async def has_stopped():
             facts = await run.describe()
             waits = [each["name"] for each in facts["waits"]]
-            return facts["status"] in ("paused", "failed") or waits == [each.name for each in STAGES[end : end + 1]] != []
+            return (
+                facts["status"] in ("paused", "failed") or waits == [each.name for each in STAGES[end : end + 1]] != []
+            )
 
         for signal in STAGES[start:end]:
             await run.signal(signal, None)
