@@ -1,6 +1,8 @@
 """What all three adapters do alike."""
 
 import asyncio
+import json
+import math
 import re
 import socket
 import threading
@@ -17,7 +19,7 @@ import test_pydantic_ai as typed
 from flotilla.agents import ApprovalRequest, Text, ToolCall, ToolResult, answer, events
 from flotilla.langgraph import model
 from flotilla.pydantic_ai import Durability
-from model_server import ModelServer
+from model_server import ModelServer, call_of
 from shops import SHOPS, events_of, replayed_in_reverse, result_of, started
 from transcript_recipes import RECIPES
 
@@ -262,3 +264,20 @@ async def test_the_agent_of_the_readme_runs() -> None:
     exec(re.findall(r"```python\n(.*?)```", text, re.DOTALL)[1], names)
     async with flotilla.Node([names["support"]], memory=True) as node:
         assert await (await node.start(names["support"], "hello")).result(timeout=30) == "Done: "
+
+
+@pytest.mark.parametrize("name", RECIPES)
+async def test_a_number_beyond_64_bits_passes_a_model_a_tool_and_a_transcript(server, name):
+    def track(parcel: int) -> dict:
+        """Tracks."""
+        return {"next": parcel + 1, "weight": math.nan}
+
+    async def ask(script):
+        transcript = flotilla.Transcript("messages", dict)
+        for _ in range(2):
+            await turn(transcript, await transcript.read(), script)
+
+    turn = RECIPES[name](track)
+    server.replies = [(call_of("track", json.dumps({"parcel": 10**22 + 1})), "")]
+    await result_of(ask, "hi")
+    assert [str(10**22 + 2) in str(each) for each in server.requests] == [False, True, True]

@@ -119,3 +119,31 @@ async def test_a_nested_object_may_build_a_private_cache(caplog):
     assert await counts_after(lambda desk: setattr(desk.current, "_index", [1])) == [5]
     assert "_index" in caplog.text
     caplog.clear()
+
+
+class Form(BaseModel, extra="allow"):
+    seat: str | None = None
+    meal: str | None = None
+
+
+class Slotted:
+    __slots__ = ("seat",)
+
+    def __init__(self):
+        self.seat = None
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "value"),
+    [(Form, "seat", "12A"), (Form, "seat", None), (Form, "row", 12), (Slotted, "seat", "12A")],
+)
+async def test_a_slot_an_extra_field_and_the_set_fields_of_a_context_follow_a_tool(kind, name, value):
+    async def act(context, _):
+        setattr(context, name, value)
+
+    async def shop(_):
+        await ask(context := kind())
+        return context.model_dump(exclude_unset=True) if kind is Form else {name: context.seat}
+
+    ask = asker("pydantic-ai", act, 1)
+    assert await result_of(shop) == {name: value}

@@ -3,7 +3,8 @@
 import agents
 import pytest
 from langchain.agents import create_agent
-from langchain.agents.middleware import PIIMiddleware
+from langchain.agents.middleware import PIIMiddleware, wrap_model_call
+from langchain_core.messages import AIMessage
 
 import test_langgraph as graphs
 import test_openai_agents as runners
@@ -60,3 +61,13 @@ async def test_a_model_with_the_tag_nostream_shows_no_text(is_bound):
     tags = {"tags": ["nostream"]}
     chat = graphs.chat().with_config(tags) if is_bound else graphs.chat().model_copy(update=tags)
     assert await shown(graphs.output(create_agent(chat))) == []
+
+
+async def test_readers_get_a_redacted_answer_that_other_middleware_has_rebuilt(server):
+    @wrap_model_call
+    async def signed(request, handler):
+        return AIMessage((await handler(request)).result[0].text + ". Bye")
+
+    agent = create_agent(graphs.chat(), middleware=[signed, PIIMiddleware("email", apply_to_output=True)])
+    server.replies = [({"content": "Ask bob@example.com"}, "stop")]
+    assert await shown(graphs.output(agent)) == ["Ask [REDACTED_EMAIL]. Bye"]

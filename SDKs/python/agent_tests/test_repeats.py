@@ -2,22 +2,25 @@
 
 import asyncio
 import contextlib
+import threading
 
 import agents
+import pydantic
 import pytest
 from langchain.agents import create_agent, middleware
-from langchain_core.runnables import RunnableLambda
+from langchain_core.chat_history import InMemoryChatMessageHistory
+from langchain_core.runnables import RunnableLambda, RunnableWithMessageHistory
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import Command
 
 import flotilla
 import test_langgraph as graphs
 import test_openai_agents as runners
-from flotilla import openai_agents
-from flotilla.agents import update_transcript
+from flotilla import _attempts, openai_agents
+from flotilla.agents import ApprovalRequest, update_transcript
 from flotilla.langgraph import checkpointer, tool
 from model_server import call_of
-from shops import SHOPS, refusal_of, result_of
+from shops import SHOPS, events_of, reason_for_pause, refusal_of, result_of, started
 from test_decisions import answer_first
 
 pytestmark = pytest.mark.flotilla
@@ -308,3 +311,70 @@ async def test_a_session_keeps_the_text_of_a_response_whose_tool_needed_a_retry(
             await run.retry()
             await run.result()
         assert str(await memory.get_items()).count("I will pay.") == 1
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::PendingDeprecationWarning")
+async def test_a_message_history_that_outlives_the_execution_is_refused():
+    history = InMemoryChatMessageHistory()
+    chain = RunnableWithMessageHistory(graphs.chat(), lambda _: history)
+    assert "Transcript" in await refusal_of(lambda text: chain.ainvoke(text, {"configurable": {"session_id": "1"}}))
+    assert history.messages == []
+
+
+async def test_a_recorded_result_that_no_longer_fits_its_type_pauses_the_run():
+    class Receipt(pydantic.BaseModel):
+        @pydantic.model_validator(mode="after")
+        def check(self):
+            assert not is_changed
+            return self
+
+    def charge() -> Receipt:
+        return Receipt()
+
+    is_changed = False
+    async with started(SHOPS["openai-agents"](charge, refund), "charge;refund", replays=False) as run:
+        await events_of(run, ApprovalRequest, 1)
+        await run.pause()
+        is_changed = True
+        await run.resume()
+        assert "result of tool 'charge'" in await reason_for_pause(run)
+
+
+def refund() -> None:
+    """Refunds."""
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_timeout_arrives_after_a_plain_tool_has_ended(name, monkeypatch):
+    monkeypatch.setattr(_attempts, "_THREAD_SECONDS", 0)
+    has_begun, may_end, order = threading.Event(), threading.Event(), []
+
+    def book() -> None:
+        """Books."""
+        has_begun.set()
+        # A step that does not wait for this thread lets the workflow continue at once.
+        may_end.wait(1)
+        order.append("book")
+
+    @flotilla.step
+    async def begun() -> None:
+        await asyncio.to_thread(has_begun.wait)
+
+    @flotilla.step
+    async def undo() -> None:
+        order.append("undo")
+        may_end.set()
+
+    @flotilla.workflow
+    async def trip() -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(None) as timeout:
+                waiting = asyncio.ensure_future(begun())
+                waiting.add_done_callback(lambda _: timeout.reschedule(0))
+                await ask("book")
+        await undo()
+
+    ask = SHOPS[name](book)
+    async with asyncio.timeout(60), flotilla.Node([trip], memory=True) as node:
+        await (await node.start(trip)).result()
+    assert order == ["book", "undo"]

@@ -1,18 +1,25 @@
 """A workflow streams each request, and must get the response of a plain call."""
 
+import contextlib
+import itertools
 from typing import Any
 
 import agents
 import pytest
+from langchain.agents import create_agent
+from langchain_core.language_models import GenericFakeChatModel
 from langchain_openai import ChatOpenAI
 from pydantic_ai import NativeOutput
 from pydantic_core import to_jsonable_python
 
+import flotilla
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import langgraph, openai_agents
+from flotilla.agents import is_transient
 from model_server import ModelServer, call_of
 from shops import SHOPS, Ask, events_of, result_of, started
+from test_langgraph import chat
 
 pytestmark = pytest.mark.flotilla
 
@@ -104,3 +111,41 @@ async def test_an_emoji_that_is_split_across_chunks_arrives_whole(name: str, ser
     async with started(SHOPS[name](), "hello") as run:
         assert await run.result(timeout=30) == "a\U0001f600 b\ufffd"
         assert "".join(each.text for each in await events_of(run)) == "a\U0001f600 b\ufffd"
+
+
+@pytest.mark.parametrize(("code", "count"), [("server_error", 2), ("rate_limit_exceeded", 2), ("invalid_prompt", 1)])
+async def test_langchain_retries_a_response_that_fails_after_its_headers(server, code, count):
+    async def ask(script):
+        with contextlib.suppress(ValueError):
+            await langgraph.model(ChatOpenAI(model="mock", use_responses_api=True)).ainvoke(script)
+
+    server.codes = [code]
+    await result_of(ask, "hi")
+    assert len(server.requests) == count
+
+
+def test_a_gateways_error_in_a_successful_response_goes_by_its_code():
+    assert [is_transient(ValueError({"code": code})) for code in (400, 429, 502, "503")] == [False, True, True, True]
+
+
+async def test_any_model_that_knows_finish_reasons_must_send_one():
+    class Gateway(GenericFakeChatModel):
+        def _requires_finish_signal(self):
+            return bool(self.require_finish_signal)
+
+    async def ask(script):
+        return (await langgraph.model(kind(messages=itertools.repeat("cut"))).ainvoke(script)).content
+
+    kind = GenericFakeChatModel
+    assert await result_of(ask, "hi") == "cut"
+    kind = Gateway
+    with pytest.raises(flotilla.RunFailed, match="require_finish_signal"):
+        await result_of(ask, "hi")
+
+
+async def test_astream_events_has_the_answer_as_one_chunk():
+    async def ask(script):
+        parts = create_agent(chat()).astream_events({"messages": [("user", script)]}, version="v2")
+        return [each["data"]["chunk"].text async for each in parts if each["event"] == "on_chat_model_stream"]
+
+    assert await result_of(ask, "hi") == ["Done: "]

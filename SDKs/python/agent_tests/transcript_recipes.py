@@ -22,7 +22,8 @@ def pydantic_recipe(function: Any, shortens: bool = False) -> Recipe:
 
     async def turn(transcript: Transcript[Any], items: list[Any], question: str) -> None:
         result = await agent.run(question, message_history=ModelMessagesTypeAdapter.validate_python(items))
-        await transcript.append(*ModelMessagesTypeAdapter.dump_python(result.new_messages(), mode="json"))
+        new = ModelMessagesTypeAdapter.dump_python(result.new_messages(), mode="json")
+        await update_transcript(transcript, items + new)
 
     return turn
 

@@ -5,6 +5,7 @@ import concurrent.futures
 import contextlib
 import decimal
 import functools
+import math
 import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator
 from contextvars import Context, ContextVar
@@ -67,6 +68,8 @@ class Attempt(Work):
     _beat_refusal: bytes | None = None
     #: The calls in executors that the cancellation of an async step could not stop. None if the answer need not wait.
     unstopped: list[concurrent.futures.Future[Any]] | None = None
+    #: Whether it waits for those calls however long they take.
+    awaits_threads = False
     _threads_deadline = 0.0
 
     def __init__(
@@ -202,7 +205,8 @@ class Attempt(Work):
             return
         if self._task is not None and not was_aborted:
             _watch_cancellations()
-            self.unstopped, self._threads_deadline = [], self.host.loop.time() + _THREAD_SECONDS
+            self.unstopped = []
+            self._threads_deadline = math.inf if self.awaits_threads else self.host.loop.time() + _THREAD_SECONDS
         if may_abandon:
             self._threads_deadline = 0.0
         super().abort(may_abandon)

@@ -26,13 +26,13 @@ from ._steps import Retry
 from .agents import MODEL_RETRY, ApprovalAnswer, ToolCall, _langgraph_hooks, _langgraph_outputs, text_writer
 from .agents._aliases import copied
 from .agents._approvals import approve, denial
-from .agents._calls import Options, call_tool, check_plain_call, refuse, refuse_in_step, request_model
+from .agents._calls import Options, await_threads, call_tool, check_plain_call, refuse, refuse_in_step, request_model
 from .agents._context import encoded_members, own_context, unchangeable
 from .agents._langgraph_nodes import keeping_captures, once
 from .agents._langgraph_repeats import RUNTIME, check_start, node_of, running_node
 from .agents._langgraph_results import class_name, dump, load, shown_of
 from .agents._langgraph_states import StateCopies
-from .agents._langgraph_streams import EMPTY, Tokens, is_hidden, prepared, withheld_answers
+from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_answers, prepared
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model
@@ -161,11 +161,14 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
         generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]
-        if "isWithheld" in recorded:
-            withheld_answers().add(generations[0].message.id)
+        node_answers.get({})[generations[0].message.id] = "isWithheld" in recorded
         for each in generations if is_typed else ():
             if (extra := each.message.additional_kwargs).get("parsed") is not None:
                 extra["parsed"] = await _langgraph_outputs.with_defaults(_validated(schema, each.text), each.text)
+        how = {"async_api": True, "run_manager": run_manager} | kwargs
+        if run_manager and base._should_stream(self, **how) and not self._should_use_protocol_streaming(**how):
+            chunk = as_chunk(generations[0].message)
+            await run_manager.on_llm_new_token(chunk.text, chunk=chunk)
         return ChatResult(generations=generations, llm_output=recorded["details"])
 
     def _generate_with_cache(self: M, *args: Any, **kwargs: Any) -> ChatResult:
@@ -233,6 +236,7 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
     function = getattr(inner, "coroutine", None) or getattr(inner, "func", None)
     options, closure = options.around(function), function if in_workflow() else None
     base = type(inner)
+    is_blocking = base._arun is BaseTool._arun or getattr(inner, "coroutine", True) is None
 
     def check_options() -> None:
         check_plain_call(inner.name, options)
@@ -256,9 +260,11 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
 
     async def arun(self: BaseTool, tool_input: Any, *args: Any, **kwargs: Any) -> Any:
         def execute(input: object, **changes: object) -> Any:
+            if is_blocking and is_in_workflow and not options.inline:
+                await_threads()
             return base.arun(self, input, *args, **kwargs | changes)
 
-        if not in_workflow():
+        if not (is_in_workflow := in_workflow()):
             check_options()
             return await execute(tool_input)
         config = ensure_config(kwargs.get("config"))

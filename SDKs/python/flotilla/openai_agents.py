@@ -5,8 +5,8 @@ import contextlib
 import copy
 import dataclasses
 import functools
+import inspect
 import json
-import re
 import typing
 from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
@@ -40,22 +40,19 @@ from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, text_writer
 from .agents._agent_runs import agent_run
 from .agents._approvals import approve, denial
-from .agents._calls import Options, call_tool, check_plain_call, refuse, refuse_in_step, request_model
+from .agents._calls import Options, await_threads, call_tool, check_plain_call, refuse, refuse_in_step, request_model
 from .agents._context import own_context
 from .agents._decisions import needs_same_approvals
-from .agents._events import has_large_number
 from .agents._openai_mcp import DURABLE, mcp_server
 from .agents._openai_sessions import DurableSession
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults, with_defaults
 from .agents._replay import digest
-from .agents._retries import check_finish, for_model, unfinished
+from .agents._retries import check_finish, for_model, is_server_failure, unfinished
 from .errors import FlotillaError, WorkflowCodeError
 
 __all__ = ["mcp_server", "model", "run", "session", "tool"]
 
 _USAGE = TypeAdapter(Usage)
-#: The SDK keeps only the text of the error with which a stream of the Responses API ends.
-_SERVER_FAILURE = re.compile(r"terminal event .*\bcode='?(server_error|server_is_overloaded|rate_limit_exceeded)\b")
 _LOCAL_TOOLS = (agents.ComputerTool, agents.CustomTool, agents.ApplyPatchTool, agents.LocalShellTool)
 
 
@@ -279,7 +276,7 @@ class _Model(Model):
                 # This class is otherwise not retried.
                 if "before receiving a finish_reason" in error.message:
                     raise ConnectionError(unfinished("flotilla.openai_agents.model")) from None
-                if _SERVER_FAILURE.search(error.message):
+                if is_server_failure(error):
                     raise ConnectionError(error.message) from None
                 raise
             # The next request sends only the fields that are set.
@@ -455,6 +452,8 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
                 return await call_tool(call, body, self._options, lambda result: (result, False))
 
         async def invoke() -> dict[str, Any]:
+            if not inspect.iscoroutinefunction(getattr(self._inner, "__wrapped__", self._invoke_tool_impl)):
+                await_threads()
             own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
             own.usage, own.context = copy.deepcopy(before), own_context.get()
             outcome = self._dump(await self._invoke_tool_impl(own, input))
@@ -467,7 +466,11 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         )
         if "usage" in outcome:
             ctx.usage.add(_USAGE.validate_python(outcome["usage"]))
-        return self._result.validate_python(outcome["output"]) if "isTyped" in outcome else outcome["output"]
+        try:
+            return self._result.validate_python(outcome["output"]) if "isTyped" in outcome else outcome["output"]
+        except Exception as error:
+            # The model would take this for a failure of the call, and repeat it.
+            refuse(f"the recorded result of tool '{call.name}' does not fit its return annotation: {error}")
 
     @functools.cached_property
     def _result(self) -> TypeAdapter[Any]:
@@ -477,8 +480,6 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         """The model reads `str(result)`, so a result that does not come back with that text is recorded as it."""
         with contextlib.suppress(Exception):
             plain = json.loads(json.dumps(to_jsonable_python(result), allow_nan=False))
-            if has_large_number(plain):
-                return {"output": str(result)}
             is_structured = agents.ItemHelpers._convert_tool_output_as_structured(result) is not None
             if str(plain) == str(result) or is_structured or self._inner.output_json_schema:
                 return {"output": plain}

@@ -8,7 +8,7 @@ from pydantic_ai import Agent, AgentRunError, ModelMessagesTypeAdapter
 from pydantic_ai.models.openai import OpenAIChatModel
 
 import flotilla
-from flotilla.agents import Event, events
+from flotilla.agents import Event, events, update_transcript
 from flotilla.pydantic_ai import Durability, ToolOptions
 
 agent = Agent(
@@ -47,15 +47,16 @@ shown: flotilla.Stream[Event | Note] = flotilla.Stream(events.name, Event | Note
 async def support_chat() -> None:
     question = await questions.receive()
     await shown.emit(Note("question", question))
-    history = ModelMessagesTypeAdapter.validate_python(await messages.read())
+    items = await messages.read()
     try:
-        result = await agent.run(question, message_history=history)
+        result = await agent.run(question, message_history=ModelMessagesTypeAdapter.validate_python(items))
     except flotilla.OutcomeUnknown:
         await shown.emit(Note("failure", "The refund was interrupted. Check your account before you ask again."))
     except (AgentRunError, flotilla.StepFailed):
         flotilla.logger.exception("The agent has failed")
         await shown.emit(Note("failure", "The assistant could not finish its answer."))
     else:
-        await messages.append(*ModelMessagesTypeAdapter.dump_python(result.new_messages(), mode="json"))
+        new = ModelMessagesTypeAdapter.dump_python(result.new_messages(), mode="json")
+        await update_transcript(messages, items + new)
     # A replay covers one turn at most, however long the conversation is.
     await flotilla.continue_as_new(support_chat.bind())

@@ -3,6 +3,7 @@
 import collections
 import copy
 import dataclasses
+import inspect
 from collections.abc import Iterator
 from typing import Any
 
@@ -29,14 +30,15 @@ def parts_of(value: Any) -> dict[Any, Any] | None:
     return {} if isinstance(value, set) else None
 
 
-def private_of(value: object) -> dict[str, Any]:
-    """Returns the attributes whose names begin with an underscore."""
-    slots = [name for kind in type(value).__mro__ for name in vars(kind).get("__slots__", ())]
-    held = {name: getattr(value, name) for name in slots if name[:1] == "_" != name[1:2] and hasattr(value, name)}
+def attributes_of(value: object) -> dict[str, Any]:
+    """Returns an object's own attributes, wherever its class keeps them."""
+    classes = [vars(kind) for kind in type(value).__mro__ if "__slots__" in vars(kind)]
+    slots = [name for members in classes for name, each in members.items() if inspect.ismemberdescriptor(each)]
+    held = {name: getattr(value, name) for name in slots if not name.startswith("__") and hasattr(value, name)}
     held |= getattr(value, "__dict__", {})
     if isinstance(value, BaseModel):
-        held |= value.__pydantic_private__ or {}
-    return {name: item for name, item in held.items() if name.startswith("_")}
+        held |= (value.model_extra or {}) | (value.__pydantic_private__ or {})
+    return held
 
 
 def _walk(value: object, path: str, ancestors: tuple[int, ...] = ()) -> Iterator[tuple[str, object]]:
@@ -66,8 +68,8 @@ class Aliases:
         return {
             f"{path}/{name}": item
             for path, each in self._objects.items()
-            for name, item in private_of(each).items()
-            if name not in (parts_of(each) or ())
+            for name, item in attributes_of(each).items()
+            if name.startswith("_") and name not in (parts_of(each) or ())
         }
 
     def moves(self, members: dict[str, Any]) -> dict[str, dict[str, str | None]]:

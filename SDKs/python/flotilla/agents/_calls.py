@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import dataclasses
+import json
 import secrets
 from collections.abc import Awaitable, Callable, Collection
 from contextvars import ContextVar
@@ -77,6 +78,12 @@ def check_plain_call(name: str, options: Options) -> None:
     """Precedes a tool's call outside a workflow."""
     if options.at_most_once and (attempt := _attempts.current.get()) and not attempt.invocation.at_most_once:
         refuse_in_step(f"at-most-once tool '{name}' could repeat")
+
+
+def await_threads() -> None:
+    """In the step of a `def` tool: a cancellation waits for the framework's thread, as for that of a `def` step."""
+    if (attempt := _attempts.current.get()) is not None:
+        attempt.awaits_threads = True
 
 
 async def _unless_refused(body: Body) -> Any:
@@ -159,7 +166,9 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
             if not (changed := recorded()) and _error_classes.is_registered(problem):
                 raise
             raise CallFailed(problem, changed) from problem
-        return {"result": result} | ({"changes": changed} if (changed := recorded()) else {})
+        # A model or a tool may return any number, and the engine refuses some.
+        outcome = {"json": json.dumps(result)} if has_large_number(result) else {"result": result}
+        return outcome | ({"changes": changed} if (changed := recorded()) else {})
 
     retry = _seeing_originals(options.retry) if options.retry else None
     try:
@@ -179,7 +188,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
             raise
         raise cause from failure
     changes.apply(outcome.get("changes", {}))
-    return outcome["result"]
+    return json.loads(outcome["json"]) if "json" in outcome else outcome["result"]
 
 
 def _text(value: object) -> str:

@@ -7,7 +7,6 @@ import asyncio
 import collections
 import contextlib
 import copy
-import dataclasses
 import inspect
 import threading
 import typing
@@ -15,13 +14,15 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
 
+from pydantic import BaseModel
+
 from .._decoding import convert, decoder, parse
 from .._differences import walk
 from .._encoding import encode, warn
 from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases, copied, private_of
+from ._aliases import Aliases, attributes_of, copied
 from ._merges import MISSING, Merge, conflict
 from ._replay import local
 
@@ -33,14 +34,12 @@ _LOCKS = (asyncio.Lock, type(threading.Lock()), type(threading.RLock()))
 def _members(context: Any) -> dict[Any, Any]:
     if isinstance(context, list | set | dict):
         return dict(context) if isinstance(context, dict) else {"items": context}
-    if dataclasses.is_dataclass(context) and not hasattr(context, "__dict__"):
-        return {field.name: getattr(context, field.name, None) for field in dataclasses.fields(context)}
-    return {name: item for name, item in getattr(context, "__dict__", {}).items() if not name.startswith("_")}
+    return {name: item for name, item in attributes_of(context).items() if not name.startswith("_")}
 
 
 def _attributes(context: Any) -> dict[Any, Any]:
     """Returns the private members too."""
-    return _members(context) | dict(getattr(context, "__dict__", {})) | private_of(context)
+    return _members(context) | attributes_of(context)
 
 
 def lock_of(context: Any, call: object) -> asyncio.Lock | None:
@@ -78,14 +77,25 @@ def _shared_data(context: Any, names: list[str]) -> dict[str, bytes]:
 
 
 def _assign(context: Any, name: str, value: object) -> None:
-    if value is MISSING:
-        (context if isinstance(context, dict) else vars(context)).pop(name, None)
-    elif isinstance(context, dict):
-        context[name] = value
-    elif name in (private := getattr(context, "__pydantic_private__", None) or {}):
-        private[name] = value
+    holder = context
+    if isinstance(context, BaseModel) and name not in vars(context):
+        holder = context.__pydantic_private__ if name.startswith("_") else context.model_extra
+        holder = vars(context) if holder is None or name in type(context).model_fields else holder
+    if isinstance(holder, dict):
+        if value is MISSING:
+            holder.pop(name, None)
+        else:
+            holder[name] = value
+    elif value is MISSING:
+        with contextlib.suppress(AttributeError):
+            object.__delattr__(context, name)
     elif not isinstance(context, list | set):
         object.__setattr__(context, name, value)
+
+
+def _set_fields(context: object) -> set[str]:
+    """Returns those that a model's `exclude_unset` keeps."""
+    return context.model_fields_set if isinstance(context, BaseModel) else set()
 
 
 def _copy(context: Any, names: list[str]) -> Any:
@@ -148,7 +158,7 @@ class Changes:
         own_context.set(own := _copy(self._base, self._names))
         given, aliases = _members(own), self._aliases_of(own)
         before, attributes = encoded_members(given), _attributes(own) | aliases.private_members()
-        shared = _shared_data(own, self._names)
+        shared, were_set = _shared_data(own, self._names), set(_set_fields(own))
 
         def describe(name: str, value: object, encoded: bytes | None, moves: object) -> dict[str, Any]:
             if own is not self._context and isinstance(name, str):
@@ -187,10 +197,12 @@ class Changes:
                 is_shared = name not in after and own is not self._context
                 if (is_shared and given.get(name) is not members.get(name)) or before.get(name) != after.get(name):
                     changes[name] = describe(name, value, after.get(name), moves.get(name))
-                elif moves.get(name):
+                elif moves.get(name) or (name in after and name in _set_fields(own) - were_set):
                     # The workflow's equal value stays if this one cannot be restored.
                     with contextlib.suppress(Unencodable):
                         changes[name] = describe(name, value, after[name], moves[name])
+                if name in changes and name in _set_fields(own) - were_set:
+                    changes[name]["isSet"] = True
             return changes
 
         return recorded
@@ -217,6 +229,8 @@ class Changes:
         for name, plan in plans.items():
             _assign(self._context, name, plan())
             self._versions[name] += 1
+            if "isSet" in changes[name]:
+                _set_fields(self._context).add(name)
 
 
 def unchangeable(value: Any, name: str, remedy: str) -> tuple[Any, Callable[[], None]]:

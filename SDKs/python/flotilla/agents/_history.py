@@ -1,16 +1,27 @@
 """Keeps a framework's messages in a transcript."""
 
-from typing import TypeVar
+import json
+from typing import Any, TypeVar
 
 from .._transcripts import Transcript
+from ._events import has_large_number
 
 T = TypeVar("T")
+
+
+def _recordable(plain: Any) -> Any:
+    """Turns the numbers that the engine refuses into text."""
+    if not has_large_number(plain):
+        return plain
+    if isinstance(plain, dict):
+        return {key: _recordable(item) for key, item in plain.items()}
+    return [*map(_recordable, plain)] if isinstance(plain, list) else json.dumps(plain)
 
 
 async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
     """Sets a transcript's items. It only appends, unless earlier items have changed."""
     before = await transcript.read()
     if items[: len(before)] != before:
-        await transcript._replace(items)
+        await transcript._replace(_recordable(items))
     else:
-        await transcript.append(*items[len(before) :])
+        await transcript.append(*_recordable(items[len(before) :]))

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 from langchain_core.callbacks import BaseCallbackHandler
-from langchain_core.runnables import RunnableWithFallbacks
+from langchain_core.runnables import RunnableWithFallbacks, RunnableWithMessageHistory
 from langchain_core.runnables.config import ensure_config
 from langchain_core.runnables.retry import RunnableRetry
 from langchain_core.tracers.context import register_configure_hook
@@ -283,11 +283,11 @@ def _as_streamed_agent_run(method: Any) -> Any:
     return stream
 
 
-def _outside_workflows(method: Any) -> Any:
+def _outside_workflows(method: Any, problem: str) -> Any:
     @functools.wraps(method)
     def checked(*args: Any, **kwargs: Any) -> Any:
         if in_workflow():
-            refuse("a replay would find other values in this store; use it in a tool or a step")
+            refuse(problem)
         return method(*args, **kwargs)
 
     return checked
@@ -318,8 +318,14 @@ def install() -> None:
     vars(_retry).update(_should_retry_on=_should_retry_checked, time=_Overlay(time, monotonic=_monotonic))
     vars(_retry).update(_reset_interrupt_counter=_prepare_retry_checked, _arun_with_timeout=_run_timed_noted)
     # Other stores do I/O, which is refused anyway.
-    for name in "batch", "abatch":
-        setattr(InMemoryStore, name, _outside_workflows(getattr(InMemoryStore, name)))
+    store = "a replay would find other values in this store; use it in a tool or a step"
+    history = "every replay would append to this message history; keep the messages in a list or a Transcript"
+    for kind, name, problem in (
+        (InMemoryStore, "batch", store),
+        (InMemoryStore, "abatch", store),
+        (RunnableWithMessageHistory, "_merge_configs", history),
+    ):
+        setattr(kind, name, _outside_workflows(getattr(kind, name), problem))
     register_configure_hook(_Guard(), inheritable=False)  # type: ignore[arg-type]
     # LangChain hands each plain function to a thread, even a router or a parser.
     _loop.inline_executor_callers.update(

@@ -172,12 +172,12 @@ class _Node:
 
     def _risk(self, run: Any, unrepeatable: str) -> str | None:
         for slot, each in self.calls.items():
-            if each.bypassed_in is run and (each.is_tool or each.precedes_tool) and not each.has_failed:
-                if slot[1] not in self.taken(run)[slot[0]]:
-                    return "with another system prompt, model or injected argument, which could repeat its tool calls"
-            elif unrepeatable and each.unrepeatable == unrepeatable and each.run_number < self.number_of(run):
-                if each.may_have_worked and not self._is_reached(run, slot):
-                    return f"with other messages or arguments, and would repeat at-most-once tool '{unrepeatable}'"
+            is_bypassed = each.bypassed_in is run and slot[1] not in self.taken(run)[slot[0]]
+            if is_bypassed and (each.is_tool or each.precedes_tool) and not each.has_failed:
+                return "with another system prompt, model or injected argument, which could repeat its tool calls"
+            is_earlier = each.unrepeatable == unrepeatable != "" and each.run_number < self.number_of(run)
+            if is_earlier and each.may_have_worked and not self._is_reached(run, slot):
+                return f"with other messages or arguments, and would repeat at-most-once tool '{unrepeatable}'"
         return None
 
     async def check_new_tool(self, run: Any, unrepeatable: str) -> None:

@@ -20,7 +20,7 @@ from .._execution import in_workflow
 from ..errors import Unencodable
 from ._events import emit_text
 from ._langgraph_nodes import once
-from ._langgraph_streams import is_hidden, withheld_answers
+from ._langgraph_streams import is_hidden, node_answers
 from ._outputs import defaults_of, parsed, restored
 from ._replay import digest
 
@@ -63,13 +63,15 @@ def _stream_parser(method: Any) -> Any:
 def _model_node(function: Any) -> Any:
     @functools.wraps(function)
     async def node(*args: Any, **kwargs: Any) -> Any:
+        node_answers.set(is_withheld := dict[object, bool]())
         commands = await function(*args, **kwargs)
         if not in_workflow():
             return commands
         update = commands[0].update
         answers = [each for each in update.get("messages", ()) if isinstance(each, AIMessage)]
         for each in answers if not is_hidden(ensure_config()) else ():
-            if each.id in withheld_answers():
+            # Middleware may have built a new message from the answers.
+            if is_withheld.get(each.id, bool(is_withheld) and all(is_withheld.values())):
                 await emit_text(str(each.text))
         if (value := update.get("structured_response")) is not None:
             before = str(value)

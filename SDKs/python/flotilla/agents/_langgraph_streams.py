@@ -2,17 +2,22 @@
 
 import uuid
 from collections.abc import Callable
+from contextvars import ContextVar
+from copy import deepcopy
 from typing import Any
 
 from langchain_core.callbacks import AsyncCallbackHandler
-from langchain_core.messages import AIMessageChunk
+from langchain_core.language_models import BaseChatModel
+from langchain_core.messages import AIMessageChunk, BaseMessage
 from langchain_core.output_parsers.openai_tools import make_invalid_tool_call, parse_tool_call
+from langchain_core.outputs import ChatGenerationChunk
 from langgraph.constants import TAG_NOSTREAM
-
-from ._replay import local
 
 #: LangChain raises a plain `ValueError` for an empty stream.
 EMPTY = "No generations found in stream."
+_NEVER_FINISHES = BaseChatModel._requires_finish_signal
+#: Gets the message IDs of the requests in an agent's node, and whether their text was hidden from readers.
+node_answers: ContextVar[dict[object, bool]] = ContextVar("flotilla.node_answers")
 
 
 def is_hidden(config: Any, *tags: str) -> bool:
@@ -20,9 +25,10 @@ def is_hidden(config: Any, *tags: str) -> bool:
     return TAG_NOSTREAM in (*tags, *(config.get("tags") or ()), *getattr(config.get("callbacks"), "tags", ()))
 
 
-def withheld_answers() -> set[object]:
-    """Returns the IDs of the messages whose text was hidden. An agent's node emits what middleware has made of it."""
-    return local("withheld answers", set)
+def as_chunk(message: BaseMessage) -> ChatGenerationChunk:
+    """Returns a whole answer for the callbacks that listen only to tokens."""
+    members: dict[str, Any] = deepcopy(vars(message)) | {"type": "AIMessageChunk", "chunk_position": "last"}
+    return ChatGenerationChunk(message=AIMessageChunk(**members))
 
 
 class Tokens(AsyncCallbackHandler):
@@ -71,7 +77,9 @@ def _is_call(block: object) -> bool:
 
 
 def prepared(chat: Any) -> Any:
-    """Asks any server of OpenAI's protocols for a finish reason and the usage. Other models may have neither."""
+    """Requires a finish reason if the model's protocol has one. Asks any server of OpenAI's protocols for the usage."""
+    if chat.require_finish_signal is None and type(chat)._requires_finish_signal is not _NEVER_FINISHES:
+        chat = chat.model_copy(update={"require_finish_signal": True})
     if not any(base.__name__ == "BaseChatOpenAI" for base in type(chat).__mro__):
         return chat
 
@@ -82,7 +90,6 @@ def prepared(chat: Any) -> Any:
             converted.message.additional_kwargs["refusal"] = refusal
         return converted
 
-    unset = [name for name in ("require_finish_signal", "stream_usage") if getattr(chat, name) is None]
-    copy = chat.model_copy(update=dict.fromkeys(unset, True))
+    copy = chat.model_copy(update={"stream_usage": chat.stream_usage is not False})
     vars(copy)["_convert_chunk_to_generation_chunk"] = convert
     return copy

@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import email.utils
 import json
+import re
 import time
 
 from .._error_classes import causes
@@ -13,6 +14,10 @@ _TRANSIENT_STATUSES = (408, 409, 425, 429)
 _MISTAKES = (TypeError, ValueError, LookupError, AttributeError, NameError, ImportError, AssertionError)
 #: OpenAI's client raises these for a complete response.
 _FINAL = ("LengthFinishReasonError", "ContentFilterFinishReasonError")
+#: Frameworks keep only the text of an error that a server reports after the status 200.
+_SERVER_FAILURE = re.compile(
+    r"(^|\bcode['\"]?[=:] ?['\"]?)(server_error|server_is_overloaded|rate_limit_exceeded|408|429|5\d\d)\b"
+)
 _DELAY_SECONDS_MAX = 3_600.0
 
 
@@ -29,9 +34,14 @@ def is_transient(error: BaseException) -> bool:
             if isinstance(status := getattr(holder, name, None), int) and 400 <= status < 600:
                 return status >= 500 or status in _TRANSIENT_STATUSES
     # A response that breaks off inside an event or a character raises these kinds of `ValueError`.
-    if isinstance(error, json.JSONDecodeError | UnicodeDecodeError):
+    if isinstance(error, json.JSONDecodeError | UnicodeDecodeError) or is_server_failure(error):
         return True
     return not isinstance(error, (*_MISTAKES, NotImplementedError, Warning))
+
+
+def is_server_failure(error: BaseException) -> bool:
+    """Whether an error without a status stands for a temporary failure of the server."""
+    return getattr(error, "is_retryable", None) is True or _SERVER_FAILURE.search(str(error)) is not None
 
 
 def retry_after(error: BaseException) -> float | None:
