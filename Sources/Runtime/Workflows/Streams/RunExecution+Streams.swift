@@ -22,6 +22,18 @@ struct AttemptStreams {
     }
 }
 
+extension CheckpointWriter {
+    /// A retraction must not open a closed stream, so another close follows it there.
+    fileprivate mutating func claimRetraction(of source: StreamRecord.Source) -> [(slot: Slot, record: StreamRecord)] {
+        let wasClosed = isClosed
+        let retraction = (claimForStep(), StreamRecord.retraction(of: source))
+        guard wasClosed else { return [retraction] }
+        let slot = claimForStep()
+        noteClose(in: slot)
+        return [retraction, (slot, .close)]
+    }
+}
+
 extension RunExecution {
     package func closeStream(_ stream: String) async throws {
         try checkName(stream)
@@ -59,16 +71,14 @@ extension RunExecution {
     /// Returns when the retractions are recorded, even in a cancelled task. After a stop, the next owner writes them.
     func retract(_ emitters: [OpenEmitter]) async throws {
         guard !emitters.isEmpty else { return }
-        var records = emitters.map { (series: ByteText($0.series), record: StreamRecord.retraction(of: $0.source)) }
-        // A retraction must not open a closed stream.
-        for series in Set(records.map(\.series)).sorted()
-        where withWriter(of: series, { $0.latest.flatMap(StreamRecord.kind) == .close }) {
-            records.append((series, .close))
-        }
-        let (left, done) = (Lock(records.count), Latch())
+        let done = Latch()
         guard let handler = onStop({ done.open() }) else { throw CancellationError() }
-        for (series, record) in records {
-            let slot = withWriter(of: series) { $0.claimForStep() }
+        let records = emitters.flatMap { emitter in
+            let series = ByteText(emitter.series)
+            return withWriter(of: series) { $0.claimRetraction(of: emitter.source) }.map { (series, $0.slot, $0.record) }
+        }
+        let left = Lock(records.count)
+        for (series, slot, record) in records {
             write(record.bytes, to: series, slot, nil) { error in
                 let isLast = left.withLock { left in
                     left -= 1

@@ -147,15 +147,17 @@ import Testing
         }
     }
 
-    @Test("a retraction leaves a closed stream closed")
-    func retractionAfterClose() async throws {
+    @Test(
+        "a retraction leaves a closed stream closed, even while the close is being written",
+        arguments: [500] + Array(stride(from: 990, through: 1_010, by: 1)))
+    func retractionAfterClose(milliseconds: Int) async throws {
         let workflow = Semantics.workflow { context in
             async let model: Void = context.step("model") { step in
                 try await context.emit("a")
                 try await step.clock.sleep(for: .seconds(1))
                 throw Semantics.Declined()
             }
-            try await context.sleep(for: .milliseconds(500))
+            try await context.sleep(for: .milliseconds(milliseconds))
             try await context.closeStream()
             try? await model
             try await context.sleep(for: .seconds(600))

@@ -32,7 +32,7 @@ extension RunExecution {
         try begin("checkpoint", name, counter: .checkpoints)
         defer { finish("checkpoint", name) }
         _ = count(name, counter: .checkpoints)
-        let slot = nextSlot(of: key)
+        let slot = nextSlot(of: key, closes: StreamRecord.kind(of: bytes) == .close)
         let record = RecordKey(.checkpoint, StepKey(name, slot.number))
         warnIfLate(record)
         let isLastJob = executor.isLastJob
@@ -115,7 +115,7 @@ extension RunExecution {
     }
 
     /// Passes over the values that the handler of a retried failure has written.
-    private func nextSlot(of key: ByteText) -> CheckpointWriter.Slot {
+    private func nextSlot(of key: ByteText, closes: Bool) -> CheckpointWriter.Slot {
         let (earlier, retriedAt) = state.withLock { state in
             let position = state.scheduler.position.ofWaits
             return (
@@ -124,7 +124,11 @@ extension RunExecution {
             )
         }
         while true {
-            let slot = withWriter(of: key) { $0.claimForFunction() }
+            let slot = withWriter(of: key) { writer in
+                let slot = writer.claimForFunction()
+                if closes { writer.noteClose(in: slot) }
+                return slot
+            }
             guard slot.number < earlier, slot.number < recorded.checkpoints[key]?.count ?? 0 else {
                 if let retriedAt { withWriter(of: key) { $0.skipPositions(from: slot.number, before: retriedAt) } }
                 return slot

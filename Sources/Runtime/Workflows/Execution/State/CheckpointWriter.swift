@@ -36,6 +36,8 @@ struct CheckpointWriter {
     private(set) var latest: [UInt8]?
     /// The number behind `latest`. It leads `written` if a record is delivered before its proposal is answered.
     private var known: UInt64
+    /// The number behind the latest close of a stream, which may not be recorded yet.
+    private var closedUntil: UInt64?
 
     init(_ name: ByteText, in run: Run) {
         let last = run.checkpoints[name]
@@ -43,6 +45,7 @@ struct CheckpointWriter {
         (self.name, recordedCount, claimed, written, known) = (name, count, count, count, count)
         inherited = run.inheritedPositions(of: name)
         latest = last.flatMap { $0.value.isEmpty ? nil : $0.value }
+        closedUntil = latest.flatMap(StreamRecord.kind) == .close ? count : nil
         var start: UInt64?
         while let marker = run.steps[StepKey.writer(of: name, markerCount)] {
             let number = min(UInt64(String(decoding: marker.value, as: UTF8.self)) ?? count, count)
@@ -112,6 +115,11 @@ struct CheckpointWriter {
         written = write.slot.number + 1
         note(write.value, in: write.slot)
     }
+
+    /// Whether the last claimed number is that of a close.
+    var isClosed: Bool { closedUntil == claimed }
+
+    mutating func noteClose(in slot: Slot) { closedUntil = max(closedUntil ?? 0, slot.number + 1) }
 
     /// Makes a value visible to steps, unless a later one is.
     mutating func note(_ value: [UInt8], in slot: Slot) {
