@@ -20,6 +20,7 @@ enum DevCommand {
             .value(
                 "http", "HOST:PORT", "address of the HTTP API and the dashboard (default: \(APIClient.defaultAddress))"),
             .value("listen", "HOST:PORT", "address for connections from other nodes (default: \(listen))"),
+            .value("clients", "HOST:PORT", "address for FlotillaClient connections (default: none)"),
             .value("data", "DIR", "data directory (default: \(directory))"),
             .flag("memory", "keep all data in memory; it is lost when the node stops"),
             .value("log-level", "LEVEL", "trace, debug, info, notice, warning, error or critical (default: notice)"),
@@ -57,7 +58,7 @@ enum DevCommand {
         options.setDefault("http", APIClient.defaultAddress)
         options.setDefault("log-level", "notice")
         if !options.has("memory") { options.setDefault("data", directory) }
-        for name in ["http", "listen"] {
+        for name in ["http", "listen", "clients"] {
             guard let address = options.string(name), !NodeConfiguration.isLoopback(address) else { continue }
             throw options.fail(
                 "--\(name) \(address): expected a loopback address such as \(APIClient.defaultAddress); "

@@ -16,9 +16,10 @@ struct DevCommandTests {
         let node = try configuration()
         #expect(node.founds && node.http == "127.0.0.1:8001" && node.data == .directory(".flotilla-dev"))
         #expect(try configuration("--memory").data == .memory)
+        #expect(try configuration("--clients", "127.0.0.1:9001").clients == "127.0.0.1:9001")
     }
 
-    @Test("it refuses to listen beyond loopback", arguments: ["--http", "--listen"])
+    @Test("it refuses to listen beyond loopback", arguments: ["--http", "--listen", "--clients"])
     func loopback(option: String) {
         let error = #expect(throws: UsageError.self) { try configuration(option, "0.0.0.0:1") }
         #expect(error?.message.contains("use 'flotilla node run'") == true)
