@@ -991,3 +991,38 @@ async def test_a_loop_over_a_set_may_register_a_handler_later_after_a_restart():
             await run.signal(proceed, None)
         await run.result(timeout=30)
     assert effects == ["a", "thanks", "b", "c"]
+
+
+async def test_the_check_names_a_dropped_step_beside_a_patch_that_is_rolled_back() -> None:
+    (effects, effect), stage = recorder(), ["good"]
+
+    @flotilla.workflow
+    async def ordering() -> None:
+        if stage == ["bad"] and await flotilla.patched("wrap"):
+            await effect("wrap")
+        await echo(1)
+        await proceed.receive()
+        if stage == ["bad"]:
+            await effect("fee")
+        await finish.receive()
+
+    async with node_with(ordering, http="127.0.0.1:0") as node:
+        await redeploy(run := await node.start(ordering), lambda: stage.__setitem__(0, "bad"))
+        await run.signal(proceed, None)
+        await until(lambda: echo(effects))
+        await until_waiting(run)
+        await run.pause()
+        stage[0] = "good"
+        with pytest.raises(UnsafeDeploy, match=r"no call takes the recorded step effect.*safe only in a rollback"):
+            await check_deploy([ordering], node.http_address)
+
+
+async def test_the_reason_of_a_pause_for_refused_code_begins_with_its_cause() -> None:
+    @flotilla.workflow
+    async def sleeping() -> None:
+        await asyncio.to_thread(time.sleep, 0)
+
+    async with node_with(sleeping) as node:
+        reason = await until_paused(await node.start(sleeping))
+    assert reason.startswith("nondeterminism: at ")
+    assert "declared type" not in reason and "recorded" not in reason

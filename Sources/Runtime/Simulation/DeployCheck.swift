@@ -210,12 +210,12 @@ package struct DeployChecker {
         guard let difference else { return nil }
         if let pause = difference.pause { return (.pauses, pause) }
         if let call = difference.newCall { return (.startsNewCall, call) }
-        if let loss = difference.loss { return (.dropsRecord, loss) }
         // Code may drop a `patched` call while runs with its marker are open.
         let dropped = difference.lines.filter { $0.hasPrefix("- ") && !$0.hasPrefix("- step \(StepKey.patchPrefix)") }
             .map { $0.dropFirst(2) }
-        guard !dropped.isEmpty else { return nil }
+        guard !dropped.isEmpty else { return difference.loss.map { (.dropsRecord, $0) } }
         let more = dropped.count > 3 ? " and \(dropped.count - 3) more" : ""
-        return (.dropsRecord, "no call takes the recorded \(dropped.prefix(3).joined(separator: ", "))\(more)")
+        let reason = "no call takes the recorded \(dropped.prefix(3).joined(separator: ", "))\(more)"
+        return (.dropsRecord, reason + (difference.loss.map { ". Also, \($0)" } ?? ""))
     }
 }

@@ -91,10 +91,9 @@ extension RunExecution {
         lines += Self.list(unrecorded.map { "+ \($0.kind) \($0.key)" })
         let difference = lines.isEmpty ? "" : "\n" + lines.joined(separator: "\n")
         let text =
-            Run.differencePrefix + "this code of \(recorded.type) does not fit what the run recorded: "
-            + "\(error.message); deploy code that does, then resume the run. If the code is unchanged, the value never had "
-            + "the declared type (! recorded as something else, - recorded and not asked for so far, + asked for and not "
-            + "recorded before)"
+            Run.differencePrefix + "\(error.message); fix or roll back the code of \(recorded.type), then resume the run"
+            + (use == nil ? "" : ". If the code is unchanged, the value never had the declared type")
+            + (lines.isEmpty ? "" : " (! recorded as something else, - recorded and not called yet, + new call)")
         return text.cut(Self.textMax) + difference.cut(WorkflowLimits.reasonBytesMax - Self.textMax - 64)
     }
 
