@@ -14,7 +14,7 @@ import pytest
 
 import flotilla
 from flotilla.testing import UnsafeDeploy, check_deploy, simulation
-from support import echo, node_with, redeploy, result_of, until, until_paused, until_waiting
+from support import echo, node_with, redeploy, result_of, stock_node, until, until_paused, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -1026,3 +1026,73 @@ async def test_the_reason_of_a_pause_for_refused_code_begins_with_its_cause() ->
         reason = await until_paused(await node.start(sleeping))
     assert reason.startswith("nondeterminism: at ")
     assert "declared type" not in reason and "recorded" not in reason
+
+
+@pytest.mark.parametrize("strict", [False, True])
+async def test_a_rollback_pauses_before_it_compensates_without_a_step_that_followed_the_last_signal(strict) -> None:
+    (effects, effect), stage = recorder(), ["good"]
+
+    @flotilla.step
+    async def fee() -> None:
+        effects.append("fee")
+        await run.pause()
+
+    def release(is_strict: bool) -> Any:
+        @flotilla.workflow(name="ordering", strict=is_strict)
+        async def ordering() -> None:
+            async with flotilla.compensating() as saga:
+                if stage == ["bad"]:
+                    await fee()
+                saga.undo(effect, "refund")
+                await effect("charge")
+                await proceed.receive()
+                raise ValueError("declined")
+
+        return ordering
+
+    with stock_node() as address:
+        async with flotilla.Client(address) as client:
+            async with flotilla.WorkflowWorker([release(False)], join=address, queue="shop"):
+                await until_waiting(run := await client.start("ordering"))
+            stage[0] = "bad"
+            await run.signal(proceed, None)
+            async with flotilla.WorkflowWorker([release(False)], join=address, queue="shop"):
+                await until(lambda: echo("fee" in effects))
+            stage[0] = "good"
+            async with flotilla.WorkflowWorker([release(strict)], join=address, queue="shop"):
+                await run.resume()
+                assert "recorded step fee#0" in await reason_or_end(run)
+    assert effects == ["charge", "fee"]
+
+
+async def reason_or_end(run: flotilla.Run[Any]) -> str:
+    async def check() -> str:
+        facts = await run.describe()
+        return facts.get("reason") or facts["status"] if facts["status"] in ("paused", "failed") else ""
+
+    return await until(check)
+
+
+async def test_a_strict_run_that_has_compensated_says_so_before_it_takes_a_buffered_signal() -> None:
+    (effects, effect), stage = recorder(), ["bad"]
+
+    @flotilla.workflow(strict=True)
+    async def ordering() -> None:
+        with contextlib.suppress(ValueError):
+            async with flotilla.compensating() as saga:
+                saga.undo(effect, "refund")
+                await finish.receive()
+                if stage == ["bad"]:
+                    raise ValueError("a bug")
+                await proceed.receive()
+                await effect("ship")
+        await flotilla.Signal("never").receive()
+
+    async with node_with(ordering) as node:
+        run = await node.start(ordering)
+        await run.signal(proceed, None)
+        await run.signal(finish, None)
+        await until(lambda: echo(effects))
+        await until_waiting(run)
+        await redeploy(run, lambda: stage.__setitem__(0, "good"))
+        assert "had begun to compensate" in await until_paused(run)

@@ -149,7 +149,9 @@ extension WorkflowContext {
             guard !execution.isOver else { throw error }
             let isBranchCancelled = error is CancellationError || Task.isCancelled
             if isBranchCancelled, execution.semantics == .v1 || mutated(.skipsCancelledCompensation) { throw error }
-            if execution.enclosingStep == nil { try execution.checkUndoSteps(since: start, after: error) }
+            if execution.enclosingStep == nil {
+                try execution.checkUndoSteps(since: start, after: error, hasBegun: false)
+            }
             let undos = scope.take()
             throw undos.isEmpty ? error : try await compensate(undos, of: scope, since: start, after: error)
         }
@@ -200,7 +202,7 @@ extension WorkflowContext {
                 else { throw error }
                 failures.append(error)
             }
-            if isUnchecked { try execution.checkUndoSteps(since: start, after: cause) }
+            if isUnchecked { try execution.checkUndoSteps(since: start, after: cause, hasBegun: true) }
         }
         return failures
     }

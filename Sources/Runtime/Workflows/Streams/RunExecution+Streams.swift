@@ -75,7 +75,9 @@ extension RunExecution {
         guard let handler = onStop({ done.open() }) else { throw CancellationError() }
         let records = emitters.flatMap { emitter in
             let series = ByteText(emitter.series)
-            return withWriter(of: series) { $0.claimRetraction(of: emitter.source) }.map { (series, $0.slot, $0.record) }
+            return withWriter(of: series) { $0.claimRetraction(of: emitter.source) }.map {
+                (series, $0.slot, $0.record)
+            }
         }
         let left = Lock(records.count)
         for (series, slot, record) in records {

@@ -195,14 +195,19 @@ extension RunExecution {
     var hasRecordAhead: Bool { state.withLock { $0.unclaimed.hasRecord(after: $0.scheduler.position.ofWaits) } }
 
     /// Pauses the run if a saga that began at `start` would compensate without a step that it may have to undo.
-    func checkUndoSteps(since start: Int64, after error: any Error) throws {
+    /// - Parameter hasBegun: whether the saga has called an undo step.
+    func checkUndoSteps(since start: Int64, after error: any Error, hasBegun: Bool) throws {
         // An acceptance starts an added step, and does not cover its failure.
         let hasFailedSince = recorded.isBaselineOfOperator && !isAccepted && !isCancelled
         guard !isContinuing, !hasRecordAhead,
-            let step = state.withLock({
-                $0.unclaimed.firstEffect(after: start)
-                    ?? $0.unclaimed.firstAddedEffect(after: start, until: $0.scheduler.waitedUntil)
-                    ?? (hasFailedSince ? $0.unclaimed.firstExemptEffect(after: $0.scheduler.position.ofWaits) : nil)
+            let step = state.withLock({ state in
+                let position = state.scheduler.position.ofWaits
+                // An idle run records an added step after the outcome that wakes it. A later one can also be a handler
+                // of the error, but only if the history has the compensation.
+                let end = hasBegun || state.unclaimed.hasExempt(after: position) ? state.scheduler.waitedUntil : .max
+                return state.unclaimed.firstEffect(after: start)
+                    ?? state.unclaimed.firstAddedEffect(after: start, until: end)
+                    ?? (hasFailedSince ? state.unclaimed.firstExemptEffect(after: position) : nil)
             }), laterRecord == nil
         else {
             guard let later = recordBeforeCleanup else { return }

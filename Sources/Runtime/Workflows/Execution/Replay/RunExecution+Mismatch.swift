@@ -91,7 +91,8 @@ extension RunExecution {
         lines += Self.list(unrecorded.map { "+ \($0.kind) \($0.key)" })
         let difference = lines.isEmpty ? "" : "\n" + lines.joined(separator: "\n")
         let text =
-            Run.differencePrefix + "\(error.message); fix or roll back the code of \(recorded.type), then resume the run"
+            Run.differencePrefix + "\(error.message); fix or roll back the code of \(recorded.type), then "
+            + "resume the run"
             + (use == nil ? "" : ". If the code is unchanged, the value never had the declared type")
             + (lines.isEmpty ? "" : " (! recorded as something else, - recorded and not called yet, + new call)")
         return text.cut(Self.textMax) + difference.cut(WorkflowLimits.reasonBytesMax - Self.textMax - 64)

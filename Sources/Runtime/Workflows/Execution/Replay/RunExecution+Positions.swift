@@ -158,6 +158,8 @@ extension RunExecution {
         }
         // A wait whose message has arrived already never starts, so nothing else has admitted it.
         if !state.withLock({ $0.scheduler.position.isAdded(receipt) }) {
+            // Other runs pause at their next call, and the reason must name the graver difference.
+            if isStrict { try checkCompensation("starts \(receipt.kind) \(receipt.key)") }
             try admit(receipt, before: later, hasEffect: false)
         }
         if recorded.steps[Self.earlyReceipt.key] == nil,
