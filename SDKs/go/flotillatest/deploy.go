@@ -26,6 +26,9 @@ type DeployReport struct {
 	Text string `json:"report"`
 }
 
+// String returns the report's text.
+func (r DeployReport) String() string { return r.Text }
+
 // Finding is an open run that the new code would not simply continue.
 type Finding struct {
 	// ID is the run's workflow ID, and Type and Version identify its workflow.

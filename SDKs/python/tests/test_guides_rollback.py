@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 import flotilla
-from support import COMMAND, stock_node, until
+from support import COMMAND, node_with, stock_node, until, until_paused, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -72,8 +72,11 @@ async def test_a_strict_rollback_repeats_no_step_and_undoes_what_each_run_has_do
                 await asyncio.gather(*(advance(run, plan[0], sum(plan)) for plan, run in runs.items()))
                 await command("fleet hold")
             async with worker(release(GOOD, strict=True)):
-                await command("workflow resume --all --type checkout --status paused --yes")
+                await command("workflow pause --all --type checkout --yes")
+                await command("workflow resume --all --type checkout --yes")
                 await command("fleet resume")
+                if change in ("renamed", "changed"):
+                    await until_paused(runs[0, 1])
                 await asyncio.gather(*(advance(run, sum(plan), 3) for plan, run in runs.items()))
             copies = release(GOOD, 1, True), release(BAD[change], 2, True), release(GOOD, 3, True)
             async with worker(*copies):
@@ -93,3 +96,20 @@ async def test_a_strict_rollback_repeats_no_step_and_undoes_what_each_run_has_do
             assert (facts["status"], sum(amount for _, amount in entries)) == ("failed", 0)
             assert not {"charge", "pay"} <= set(names)
     assert ledger["(0, 0)"][:2] == GOOD
+
+
+async def test_the_table_of_a_history_lists_a_step_that_has_no_outcome_yet():
+    @flotilla.step(retry=flotilla.Retry(2, delay=3_600))
+    async def charge():
+        raise ConnectionError
+
+    @flotilla.workflow
+    async def checkout():
+        await charge()
+
+    async with node_with(checkout, http="127.0.0.1:0") as node:
+        await until_waiting(await node.start(checkout, id="a"))
+        words = "workflow", "history", "a", "--http", node.http_address
+        process = await asyncio.create_subprocess_exec(COMMAND, *words, stdout=asyncio.subprocess.PIPE)
+        table, _ = await process.communicate()
+    assert table.splitlines()[-1].split()[1:] == [b"open", b"step", b"charge", b"0"]

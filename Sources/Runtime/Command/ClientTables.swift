@@ -171,6 +171,11 @@ enum ClientTables {
                     + [duration(event), event["failure"] == nil ? cell(event, "bytes") : "failed"]
                     + (showsSenders ? [cell(event, "principal")] : []))
         }
+        for call in workflow?["startedCalls"]?.elements ?? [] {
+            events.add(
+                [cell(call, "time"), "open \(cell(call, "kind"))", cell(call, "name"), cell(call, "occurrence")]
+                    + Array(repeating: "", count: showsSenders ? 5 : 4))
+        }
         let more = history["next"]?.text.map { "More: --after \($0)\n" } ?? ""
         return facts.text + "\n" + events.text + more
     }

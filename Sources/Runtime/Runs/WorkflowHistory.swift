@@ -22,7 +22,8 @@ public struct WorkflowHistory: Hashable, Codable, Sendable {
     public var semantics: Int? = nil
     /// The events, ordered by the group's clock.
     public var events: [WorkflowEvent]
-    /// The calls of an open run that have started and have no outcome yet. A replay check needs them. Nil without values.
+    /// The calls of an open run that have started and have no outcome yet. A replay check needs them.
+    /// Without values, only the last page has them, and only the steps.
     package var startedCalls: [StartedCall]? = nil
     /// Nil without values.
     package var headers: RunHeaders? = nil
@@ -129,7 +130,8 @@ extension WorkflowHistory {
         semantics = Int(run.semantics.rawValue)
         self.events = events
         self.next = next
-        if withValues, !run.status.isFinished { startedCalls = StartedCall.all(of: run) }
+        guard withValues || next == nil, !run.status.isFinished else { return }
+        startedCalls = StartedCall.all(of: run, withValues: withValues)
     }
 }
 
@@ -153,18 +155,19 @@ package struct StartedCall: Hashable, Codable, Sendable {
     }
 
     /// Returns nil if there are none.
-    static func all(of run: Run) -> [StartedCall]? {
+    static func all(of run: Run, withValues: Bool) -> [StartedCall]? {
         var calls: [StepKey: StartedCall] = [:]
         func add(_ key: StepKey, _ time: Int64, _ fingerprint: UInt64, isWait: Bool = false) {
             guard isWait || run.outcome(of: RecordKey(.step, key)) == nil else { return }
-            calls[key] = StartedCall(isWait: isWait, key: key, recordedAt: time, fingerprint: fingerprint)
+            calls[key] = StartedCall(
+                isWait: isWait, key: key, recordedAt: time, fingerprint: withValues ? fingerprint : 0)
         }
         for (key, step) in run.progress where step.begunAt != 0 { add(key, step.begunAt, step.fingerprint) }
         run.attempts.visit { add($0, $1.failedAt, $1.fingerprint) }
         for (_, message) in run.relations?.outbox.elements ?? [] {
             if let key = message.step { add(key, message.createdAt, message.fingerprint) }
         }
-        run.messages?.asks.visit { key, ask in
+        (withValues ? run.messages : nil)?.asks.visit { key, ask in
             let isOver = ConditionKey(ask: key).map { run.steps[$0.step] != nil } ?? (ask.outcome != nil)
             if !isOver { add(key, ask.recordedAt, 0, isWait: true) }
         }

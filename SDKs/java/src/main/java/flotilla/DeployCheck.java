@@ -88,7 +88,12 @@ public final class DeployCheck {
      * @param findings the runs that need attention
      * @param text all of this, for people to read
      */
-    public record Report(long checked, long skipped, List<Finding> findings, String text) {}
+    public record Report(long checked, long skipped, List<Finding> findings, String text) {
+        @Override
+        public String toString() {
+            return text;
+        }
+    }
 
     /** The check has findings. The message is the report's text. */
     public static final class Failed extends AssertionError {
