@@ -6,7 +6,7 @@ from datetime import date
 from typing import Any
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, SecretStr
 
 import flotilla
 from flotilla.agents import Text, answer, approval, events, is_transient, retry_after, text_writer
@@ -102,9 +102,9 @@ async def test_a_change_that_a_replay_cannot_restore_is_refused() -> None:
     booking = Booking([], object())
 
     async def body() -> None:
-        own_context.get().note = date(2030, 1, 2)
+        own_context.get().note = SecretStr("masked in JSON")
 
-    with pytest.raises(flotilla.RunFailed, match="exact type"):
+    with pytest.raises(flotilla.RunFailed, match="cannot restore"):
         await result_of(lambda _: record("book", body, Options(), context=booking))
 
 

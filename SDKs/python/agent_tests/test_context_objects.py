@@ -147,3 +147,32 @@ async def test_a_slot_an_extra_field_and_the_set_fields_of_a_context_follow_a_to
 
     ask = asker("pydantic-ai", act, 1)
     assert await result_of(shop) == {name: value}
+
+
+@dataclasses.dataclass
+class Basket:
+    cart: list[Order]
+    client: "NotImported" = None  # noqa: F821
+
+
+class PlainBasket:
+    def __init__(self, cart):
+        self.cart = cart
+
+
+@pytest.mark.parametrize("kind", [Basket, PlainBasket, dict])
+async def test_a_member_without_a_usable_annotation_keeps_its_classes(kind):
+    added = [Order(2), (datetime.date(2027, 1, 2), {1: {"a"}})]
+
+    def cart_of(context):
+        return context["cart"] if kind is dict else context.cart
+
+    async def act(context, _):
+        cart_of(context).extend(added)
+
+    async def shop(_):
+        await ask(context := kind(cart=[]))
+        return cart_of(context) == added
+
+    ask = asker("pydantic-ai", act, 1)
+    assert await result_of(shop)

@@ -3,10 +3,13 @@
 import asyncio
 import contextlib
 import dataclasses
+import decimal
+import sys
 
 import agents
 import httpx
 import pytest
+from fastmcp.client.transports import StdioTransport
 from langchain.agents import create_agent
 from langchain_core.language_models import FakeListChatModel
 from langchain_core.runnables import RunnableConfig
@@ -15,15 +18,17 @@ from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import ToolRuntime
 from langgraph.types import Command, RetryPolicy
 from pydantic_ai import Agent, ConcurrencyLimiter, DeferredToolRequests, RunContext, Tool
+from pydantic_ai.mcp import MCPToolset
 
 import flotilla
+import mcp_shop
 import test_langgraph as graphs
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import langgraph, openai_agents
 from flotilla.langgraph import tool
 from flotilla.openai_agents import model
-from flotilla.pydantic_ai import Durability
+from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import call_of
 from shops import events_of, reason_for_pause, refusal_of, result_of
 
@@ -220,3 +225,66 @@ async def test_a_dict_that_would_come_back_as_a_file_is_refused():
 
     with pytest.raises(flotilla.RunFailed, match="as a file"):
         await result_of(typed.output(typed.shop(tools=[fetch])), "fetch")
+
+
+async def test_an_agent_that_a_workflow_enters_leaves_its_toolsets_to_the_steps():
+    async def ask(script):
+        async with agent:
+            return (await agent.run(script)).output
+
+    agent = typed.shop(toolsets=[MCPToolset(StdioTransport(sys.executable, [mcp_shop.__file__]), id="mcp")])
+    assert await result_of(ask, "hi") == "Done: "
+
+
+async def test_a_tools_timeout_does_not_include_its_wait_for_the_contexts_lock():
+    @dataclasses.dataclass
+    class Desk:
+        lock: asyncio.Lock
+
+    def declare(name):
+        async def work() -> str:
+            await asyncio.sleep(0.2)
+            return "ok"
+
+        return openai_agents.tool(agents.function_tool(work, name_override=name, timeout=3))
+
+    @flotilla.workflow
+    async def shop() -> str:
+        return await runners.output(agent, context=Desk(asyncio.Lock()))(" ".join(names))
+
+    agent = runners.shop(tools=[*map(declare, names := [f"t{number}" for number in range(16)])])
+    async with asyncio.timeout(60), flotilla.Node([shop], memory=True) as node:
+        assert (await (await node.start(shop)).result()).count("ok") == len(names)
+
+
+async def test_a_result_keeps_a_type_that_prints_like_its_json():
+    def price() -> decimal.Decimal:
+        return decimal.Decimal("19.90")
+
+    agent = runners.shop(tools=[openai_agents.tool(price)])
+
+    async def ask(script):
+        return type((await openai_agents.run(agent, script)).new_items[1].output).__name__
+
+    assert await result_of(ask, "price") == "Decimal"
+
+
+async def test_each_attempt_of_a_tool_gets_its_arguments_as_the_model_sent_them(server):
+    seen = []
+
+    async def send(to: list[str]) -> None:
+        seen.append([*to])
+        to.pop()
+        assert len(seen) > 1
+
+    agent = typed.shop(Durability(tools={"send": ToolOptions(retry=flotilla.Retry(2))}), tools=[send])
+    server.replies = [(call_of("send", '{"to": ["a", "b"]}'), "")]
+    await result_of(typed.output(agent), "hi")
+    assert seen == [["a", "b"]] * 2
+
+
+async def test_a_model_by_name_gets_the_default_settings_of_that_name(server):
+    await agents.Runner.run(agents.Agent(name="shop", model="gpt-5.4"), "hi")
+    await result_of(runners.output(agents.Agent(name="shop", model=model("gpt-5.4", stream=False))), "hi")
+    assert server.requests[0] == server.requests[1]
+    assert "verbosity" in str(server.requests[0])

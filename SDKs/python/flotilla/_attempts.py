@@ -31,6 +31,8 @@ T = TypeVar("T")
 
 # A cancelled async step waits this long for its threads. A program may cancel it because they hang.
 _THREAD_SECONDS = 10.0
+#: Reset the context variables of frameworks that a step must not share with its workflow.
+preparations: list[Callable[[], None]] = []
 _POLL_SECONDS = 0.02
 
 
@@ -93,6 +95,8 @@ class Attempt(Work):
         if context:
             # Its settings are mutable, and a replay would lack what the step changes.
             context.run(lambda: decimal.setcontext(decimal.getcontext().copy()))
+            for prepare in preparations:
+                context.run(prepare)
         context.run(current.set, self)
         function, is_async = self.invocation.summarized or self.invocation.function, self.invocation.is_async
         if self.host.interceptors:

@@ -404,6 +404,9 @@ def _is_of_wait(callback: object) -> bool:
     return getattr(callback, "__name__", "") == "_on_completion"
 
 
+_WRAP_FUTURE = asyncio.wrap_future.__code__
+
+
 def _refuse(what: str) -> Callable[..., NoReturn]:
     def refuse(loop: "WorkflowLoop", /, *arguments: object, **keywords: object) -> NoReturn:
         raise loop.refusal(f"workflow code cannot use {what}, because that is not replayed; move it into a step")
@@ -550,6 +553,9 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         return future
 
     def create_future(self) -> asyncio.Future[Any]:
+        # The other thread's callback would swallow its refusal, and the run would wait forever.
+        if (caller := sys._getframe(1)).f_code is _WRAP_FUTURE and not caller.f_locals["future"].done():
+            _refuse("threads")(self)
         future = OrderedFuture(loop=self)
         future.number = self._created = self._created + 1
         return future

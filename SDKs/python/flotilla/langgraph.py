@@ -23,7 +23,15 @@ from pydantic_core import to_jsonable_python
 from ._encoding import Duration
 from ._execution import in_workflow, required
 from ._steps import Retry
-from .agents import MODEL_RETRY, ApprovalAnswer, ToolCall, _langgraph_hooks, _langgraph_outputs, text_writer
+from .agents import (
+    MODEL_RETRY,
+    ApprovalAnswer,
+    ToolCall,
+    _langgraph_hooks,
+    _langgraph_ids,
+    _langgraph_outputs,
+    text_writer,
+)
 from .agents._aliases import copied
 from .agents._approvals import approve, denial
 from .agents._calls import Options, await_threads, call_tool, check_plain_call, refuse, refuse_in_step, request_model
@@ -46,6 +54,7 @@ _INPUTS = ("human", "user", "tool")
 _INTERNAL = ("__pregel", "checkpoint_")
 
 _langgraph_hooks.install()
+_langgraph_ids.install()
 _langgraph_outputs.install()
 
 

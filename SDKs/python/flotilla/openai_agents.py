@@ -41,7 +41,7 @@ from .agents import MODEL_RETRY, ToolCall, text_writer
 from .agents._agent_runs import agent_run
 from .agents._approvals import approve, denial
 from .agents._calls import Options, await_threads, call_tool, check_plain_call, refuse, refuse_in_step, request_model
-from .agents._context import own_context
+from .agents._context import lock_of, own_context
 from .agents._decisions import needs_same_approvals
 from .agents._openai_mcp import DURABLE, mcp_server
 from .agents._openai_sessions import DurableSession
@@ -324,6 +324,17 @@ def _model_of_run(agent: Agent[Any], run_config: agents.RunConfig) -> Model:
     return found.provided_by(run_config.model_provider) if isinstance(found, _Model) else found
 
 
+_default_settings = turn_preparation._model_settings_for_resolved_name
+
+
+def _default_settings_of_name(agent: Agent[Any], run_config: agents.RunConfig, model: Model) -> Any:
+    """The SDK has default settings only for a bare name."""
+    if isinstance(chosen := run_config.model or agent.model, _Model) and isinstance(chosen._given, str):
+        run_config = dataclasses.replace(run_config, model=chosen._given)
+    return _default_settings(agent, run_config, model)
+
+
+vars(turn_preparation)["_model_settings_for_resolved_name"] = _default_settings_of_name
 vars(run_loop)["get_model"] = vars(agent_runner_helpers)["get_model"] = _model_of_run
 
 
@@ -369,6 +380,7 @@ def tool(
 
 async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[Any], arguments: str) -> Any:
     """Delegates and the tools of MCP servers pass here too, before a tool's timeout starts."""
+    queue = None
     if in_workflow():
         call = ToolCall(context.tool_call_id, function_tool.name, parsed(arguments or "{}"))
         if isinstance(invoker := function_tool.on_invoke_tool, _Invoker):
@@ -377,7 +389,13 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             start = "inline" if function_tool._is_agent_tool else "step"
         if (denied := await denial(call, start, context.context)) is not None:
             return _FunctionToolInvocationResult(denied.reason, is_sdk_generated_error=True)
-    return await _invoke_function_tool_with_metadata(function_tool=function_tool, context=context, arguments=arguments)
+        if start == "step":
+            # The wait for the context's lock must not use up a timeout.
+            queue = lock_of(context.context, (call.name, digest(call.arguments)), "timeout")
+    async with queue or contextlib.nullcontext():
+        return await _invoke_function_tool_with_metadata(
+            function_tool=function_tool, context=context, arguments=arguments
+        )
 
 
 vars(tool_execution)["_invoke_function_tool_with_metadata"] = _invoke_checked
@@ -481,7 +499,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         with contextlib.suppress(Exception):
             plain = json.loads(json.dumps(to_jsonable_python(result), allow_nan=False))
             is_structured = agents.ItemHelpers._convert_tool_output_as_structured(result) is not None
-            if str(plain) == str(result) or is_structured or self._inner.output_json_schema:
+            if repr(plain) == repr(result) or is_structured or self._inner.output_json_schema:
                 return {"output": plain}
             if str(self._result.validate_python(plain)) == str(result):
                 return {"output": plain, "isTyped": True}

@@ -38,6 +38,7 @@ from ._records import now, sleep
 from ._steps import Retry, Step
 from .agents import MODEL_RETRY, ToolCall, text_writer
 from .agents._agent_runs import agent_run, interrupted
+from .agents._aliases import copied
 from .agents._approvals import approve, denial
 from .agents._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
 from .agents._context import own_context, unchangeable
@@ -139,7 +140,9 @@ async def _call_inline(self: Any, name: str, tool_args: dict[str, Any], ctx: Run
     if not in_workflow():
         if isinstance(function := getattr(self.tools.get(name), "function", None), Step):
             check_plain_call(name, Options(at_most_once=function._at_most_once))
-        result = await _call_function(self, name, tool_args, ctx, tool)
+        # The attempts of a step would share the arguments.
+        own = tool_args if _usage.get() is None else copied(tool_args, {})
+        result = await _call_function(self, name, own, ctx, tool)
         if _usage.get() is not None and _resembles_file(getattr(result, "return_value", result)):
             raise Unencodable(f"pydantic-ai would restore a dict of tool '{name}' as a file; rename its key 'kind'")
         return result
@@ -443,4 +446,17 @@ async def _as_agent_run(iteration: Any, returns_deferred: bool) -> AsyncIterator
         _returns_deferred.set(outer)
 
 
+_enter, _exit = Agent.__aenter__, Agent.__aexit__
+
+
+async def _enter_elsewhere(agent: Agent[Any, Any]) -> Agent[Any, Any]:
+    """In a workflow, each step opens the toolsets and the model that it needs."""
+    return agent if in_workflow() else await _enter(agent)
+
+
+async def _exit_elsewhere(agent: Agent[Any, Any], *args: Any) -> bool | None:
+    return None if in_workflow() else await _exit(agent, *args)
+
+
 Agent.iter = _iterate_checked  # type: ignore[method-assign, assignment]
+Agent.__aenter__, Agent.__aexit__ = _enter_elsewhere, _exit_elsewhere  # type: ignore[method-assign, assignment]

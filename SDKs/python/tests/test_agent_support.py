@@ -1,6 +1,7 @@
 """What agent frameworks need from the core, and the summaries of steps."""
 
 import asyncio
+import concurrent.futures
 import contextlib
 import inspect
 from typing import Any
@@ -8,7 +9,7 @@ from typing import Any
 import pytest
 
 import flotilla
-from support import echo, node_with, result_of
+from support import echo, node_with, result_of, until_paused
 
 pytestmark = pytest.mark.flotilla
 
@@ -104,3 +105,14 @@ async def test_a_cancellation_is_repeated_only_if_a_framework_has_got_it(simulat
         await run.cancel()
         await sim.advance(5)
     assert len(effects) == (2 if handling == "drop" else 0)
+
+
+async def test_waiting_for_another_threads_future_pauses_the_run() -> None:
+    @flotilla.workflow
+    async def waiting() -> None:
+        await asyncio.wrap_future(concurrent.futures.Future())
+
+    async with node_with(waiting) as node:
+        run = await node.start(waiting)
+        async with asyncio.timeout(10):
+            assert "cannot use threads" in await until_paused(run)

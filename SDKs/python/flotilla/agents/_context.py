@@ -25,6 +25,7 @@ from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, copied
 from ._merges import MISSING, Merge, conflict
 from ._replay import local
+from ._untyped import from_classes, with_classes
 
 #: In a tool's step: the context to give to the tool.
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
@@ -42,7 +43,7 @@ def _attributes(context: Any) -> dict[Any, Any]:
     return _members(context) | attributes_of(context)
 
 
-def lock_of(context: Any, call: object) -> asyncio.Lock | None:
+def lock_of(context: Any, call: object, use: str = "step") -> asyncio.Lock | None:
     """Returns the lock of the calls that must see each other's changes, which parallel copies would hide.
 
     Those are all calls if the context has a lock. Otherwise they are equal calls, which a tool may check for.
@@ -50,7 +51,7 @@ def lock_of(context: Any, call: object) -> asyncio.Lock | None:
     if context is None:
         return None
     has_lock = any(isinstance(each, _LOCKS) for each in _attributes(context).values())
-    return local(("context lock", id(context), None if has_lock else call), lambda: (context, asyncio.Lock()))[1]
+    return local(("context lock", use, id(context), None if has_lock else call), lambda: (context, asyncio.Lock()))[1]
 
 
 def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
@@ -169,9 +170,13 @@ class Changes:
                     if encoded is not None and (back := _decoded(own, name, plain := parse(encoded))) == value:
                         _warn_of_losses(name, value, back)
                         return change | {"value": plain, "moves": moves}
+                with contextlib.suppress(ValueError, TypeError):
+                    if encoded is not None and (back := from_classes(plain := with_classes(value))) == value:
+                        _warn_of_losses(name, value, back)
+                        return change | {"withClasses": plain, "moves": moves}
             raise Unencodable(
-                f"a tool has changed {name!r} of its context to a value that a replay cannot restore; make the "
-                "context a dataclass, and give that field the exact type of its value, without subclasses or secrets"
+                f"a tool has changed {name!r} of its context to a value that a replay cannot restore; use a "
+                "dataclass as the context, and values that come back equal from JSON, with classes of a module"
             )
 
         def recorded() -> dict[str, Any]:
@@ -224,6 +229,7 @@ class Changes:
                 if self._aliases.at(source) != originals.at(source):
                     conflict(source)
             new = _decoded(self._context, name, change["value"]) if "value" in change else MISSING
+            new = from_classes(change["withClasses"]) if "withClasses" in change else new
             merge = Merge(self._aliases, moves)
             plans[name] = merge.plan(name, base.get(name, MISSING), current.get(name, MISSING), new)
         for name, plan in plans.items():

@@ -3,7 +3,6 @@
 Nothing changes outside a workflow.
 """
 
-import asyncio
 import contextlib
 import functools
 import importlib
@@ -12,15 +11,15 @@ import random
 import time
 import uuid
 from collections.abc import AsyncIterator, Iterator
+from contextvars import ContextVar
 from typing import Any
 
 from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.runnables import RunnableWithFallbacks, RunnableWithMessageHistory
-from langchain_core.runnables.config import ensure_config
+from langchain_core.runnables.config import ensure_config, var_child_runnable_config
 from langchain_core.runnables.retry import RunnableRetry
-from langchain_core.tracers.context import register_configure_hook
+from langchain_core.tracers.context import _configure_hooks, register_configure_hook
 from langgraph._internal._runnable import RunnableSeq
-from langgraph.checkpoint.base.id import uuid6
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
 from langgraph.pregel import Pregel, _retry
@@ -30,10 +29,9 @@ from langgraph.store.memory import InMemoryStore
 
 from .. import _attempts, _loop
 from .._execution import in_workflow, running
-from .._workflows import current_run
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
 from ._calls import refuse, refuse_in_step
-from ._decisions import decisions
+from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids
 from ._langgraph_nodes import has_idle_timeout
 from ._langgraph_repeats import (
@@ -46,7 +44,7 @@ from ._langgraph_repeats import (
     run_of,
     running_node,
 )
-from ._replay import count, local, stable_id
+from ._replay import local, stable_id
 
 #: The key in the metadata of wrapped models and tools.
 DURABLE = "flotilla_durable"
@@ -122,32 +120,17 @@ class _Overlay:
         return getattr(self._module, name)
 
 
-def _is_replayed() -> bool:
-    # A query handler has no task.
-    return in_workflow() and asyncio.current_task() is not None
-
-
-def _message_id() -> uuid.UUID:
-    if not _is_replayed():
-        return uuid.uuid4()
-    seeds = _message_seeds()
-    return uuid.uuid5(uuid.UUID(seeds[0]), str(count("message"))) if seeds else stable_id("message")
-
-
-def _message_seeds() -> list[str]:
-    """The first graph records one, so that the messages keep their IDs in a fork."""
-    return local("message seeds", list)
-
-
-def _checkpoint_id(*args: Any, **kwargs: Any) -> uuid.UUID:
-    """These IDs must increase. Those of interrupts derive from them, and must hold in a fork too."""
-    if not _is_replayed():
-        return uuid6(*args, **kwargs)
-    return uuid.UUID(int=(current_run().execution + 1) << 64 | count("checkpoint"))
+def _leave_callbacks() -> None:
+    """At a step's start: the workflow's callbacks would get the step's events only in the first execution."""
+    for variable, *_ in _configure_hooks:
+        if isinstance(variable, ContextVar) and variable.get(None) is not None:
+            variable.set(None)
+    if config := var_child_runnable_config.get():
+        var_child_runnable_config.set(config | {"callbacks": None})
 
 
 def _jitter(low: float, high: float) -> float:
-    return (random.Random(stable_id("jitter").int).uniform if _is_replayed() else random.uniform)(low, high)
+    return (random.Random(stable_id("jitter").int).uniform if is_replayed() else random.uniform)(low, high)
 
 
 def _monotonic() -> float:
@@ -177,8 +160,10 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
         refuse("a replay would skip the nodes that this graph has cached; compile it without a cache")
     if in_workflow() and isinstance(answers := getattr(self.input, "resume", None), dict):
         interrupt_ids().check(answers)
-    if in_workflow() and not _message_seeds():
-        _message_seeds().append(await decisions().fixed("message seed", str(stable_id("seed"))))
+    if in_workflow():
+        await record_seed()
+        # A workflow closes an abandoned stream only at its end, which is too late to save the thread.
+        self.durability = "async" if self.durability == "exit" else self.durability
     return await _enter(self)
 
 
@@ -295,8 +280,8 @@ def _outside_workflows(method: Any, problem: str) -> Any:
 
 def install() -> None:
     """Sets the hooks."""
-    ids, jitter = _Overlay(uuid, uuid4=_message_id), _Overlay(random, uniform=_jitter)
-    replacements = {"uuid": ids, "uuid4": _message_id, "uuid6": _checkpoint_id, "random": jitter}
+    ids, jitter = _Overlay(uuid, uuid4=message_id), _Overlay(random, uniform=_jitter)
+    replacements = {"uuid": ids, "uuid4": message_id, "uuid6": checkpoint_id, "random": jitter}
     modules = [f"langgraph.{name}" for name in ("graph.message", "graph.ui", "checkpoint.base", "channels.transcript")]
     modules += [f"langgraph.pregel.{name}" for name in ("_checkpoint", "_messages", "_retry")]
     modules += ["langchain.agents.middleware._retry", "langchain.agents.middleware.summarization"]
@@ -327,6 +312,7 @@ def install() -> None:
     ):
         setattr(kind, name, _outside_workflows(getattr(kind, name), problem))
     register_configure_hook(_Guard(), inheritable=False)  # type: ignore[arg-type]
+    _attempts.preparations.append(_leave_callbacks)
     # LangChain hands each plain function to a thread, even a router or a parser.
     _loop.inline_executor_callers.update(
         ["langchain_core.runnables.config", "langchain_core.callbacks.manager", "langsmith._internal._aiter"]

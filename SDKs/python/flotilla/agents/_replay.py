@@ -17,7 +17,8 @@ T = TypeVar("T")
 def local(key: object, create: Callable[[], T]) -> T:
     """Returns the running execution's value for a key."""
     execution = required("an agent's state")
-    values = execution.agent_state = execution.agent_state or {}
+    if (values := execution.agent_state) is None:
+        values = execution.agent_state = {}
     if key not in values:
         values[key] = create()
     value: T = values[key]

@@ -1,0 +1,85 @@
+"""The IDs that LangGraph draws in a workflow, and the state that it keeps beside a graph."""
+
+import functools
+
+import pytest
+from langchain.agents import create_agent
+from langchain_core.callbacks import UsageMetadataCallbackHandler, get_usage_metadata_callback
+from langchain_core.messages import HumanMessage, SystemMessage
+from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.types import Command
+
+import flotilla
+from flotilla.langgraph import checkpointer, tool
+from shops import result_of
+from test_langgraph import THREAD, chat, confirm
+from test_resumed_nodes import graph_of
+
+pytestmark = pytest.mark.flotilla
+
+
+async def test_each_run_has_its_own_interrupt_ids():
+    @flotilla.workflow
+    async def review() -> str:
+        return (await graph.ainvoke({}, THREAD))["__interrupt__"][0].id
+
+    graph = graph_of(lambda _: confirm(), checkpointer())
+    async with flotilla.Node([review], memory=True) as node:
+        assert len({await (await node.start(review)).result() for _ in range(2)}) == 2
+
+
+@pytest.mark.parametrize("question", [HumanMessage, lambda text: ("user", text)], ids=["object", "tuple"])
+async def test_a_message_keeps_its_id_if_a_replay_builds_other_messages(question):
+    @functools.cache
+    def prompt():
+        return SystemMessage("Be brief.")
+
+    def node(state):
+        is_first_execution = prompt.cache_info().hits + prompt.cache_info().misses < 3
+        return {"messages": [prompt(), *[("assistant", "extra")] * is_first_execution]}
+
+    async def ask(_):
+        for text in "one", "two", "one":
+            state = await graph.ainvoke({"messages": [question(text)]}, THREAD)
+        return [each.id for each in state["messages"] if each.type == "human"]
+
+    graph = StateGraph(MessagesState).add_node(node).add_edge(START, "node").compile(checkpointer())
+    assert len(set(await result_of(ask))) == 3
+
+
+@pytest.mark.parametrize("is_in_config", [False, True])
+async def test_a_step_does_not_reach_the_workflows_usage_callback(is_in_config):
+    @flotilla.step
+    async def consult() -> None:
+        await chat().ainvoke("hi")
+
+    @tool
+    async def delegate() -> None:
+        """Delegates."""
+        await chat().ainvoke("hi")
+
+    async def node(_):
+        await consult()
+        await agent.ainvoke({"messages": [("user", "delegate")]})
+
+    async def ask(_):
+        if is_in_config:
+            await graph_of(node).ainvoke({}, {"callbacks": [usage := UsageMetadataCallbackHandler()]})
+        else:
+            with get_usage_metadata_callback() as usage:
+                await graph_of(node).ainvoke({})
+        return usage.usage_metadata["mock"]["output_tokens"]
+
+    agent = create_agent(chat(), [delegate])
+    assert await result_of(ask) == 2
+
+
+async def test_a_stream_that_is_left_at_its_interrupt_has_saved_its_thread():
+    async def ask(_):
+        async for part in graph.astream({"order": "A1"}, THREAD, durability="exit"):
+            if "__interrupt__" in part:
+                break
+        return await graph.ainvoke(Command(resume="yes"), THREAD)
+
+    graph = graph_of(lambda state: {state["order"]: confirm()}, checkpointer())
+    assert await result_of(ask) == {"A1": "yes"}

@@ -1,0 +1,37 @@
+"""Records a value with the names of its classes, for a member of a context that has no annotation to decode it."""
+
+import functools
+import sys
+from typing import Any
+
+from .._decoding import convert, decoder, parse
+from .._encoding import encode
+
+_SEQUENCES: dict[str, Any] = {"list": list, "tuple": tuple, "set": set}
+
+
+def with_classes(value: object) -> Any:
+    """Returns JSON for `from_classes`."""
+    if value is None or (kind := type(value)) in (str, int, float, bool):
+        return value
+    if isinstance(value, dict):
+        return {"dict": [[with_classes(key), with_classes(item)] for key, item in value.items()]}
+    if isinstance(value, list | tuple | set) and kind in _SEQUENCES.values():
+        return {kind.__name__: [*map(with_classes, value)]}
+    return {"class": f"{kind.__module__}:{kind.__qualname__}", "value": parse(encode(value))}
+
+
+def from_classes(plain: Any) -> Any:
+    """Returns the value. Raises `ValueError` or `TypeError` if a class is not loaded, or does not fit."""
+    if not isinstance(plain, dict):
+        return plain
+    if "dict" in plain:
+        return {from_classes(key): from_classes(item) for key, item in plain["dict"]}
+    if "class" not in plain:
+        ((name, items),) = plain.items()
+        return _SEQUENCES[name](map(from_classes, items))
+    module, _, path = plain["class"].partition(":")
+    kind = functools.reduce(lambda holder, name: getattr(holder, name, None), path.split("."), sys.modules.get(module))
+    if not isinstance(kind, type):
+        raise TypeError(f"an agent's context has held the class {plain['class']}, which this code lacks")
+    return convert(decoder(kind), plain["value"])
