@@ -4,11 +4,13 @@ import asyncio
 import collections
 import dataclasses
 import datetime
+import sys
 
 import pytest
 from pydantic import BaseModel, PrivateAttr
 
 import flotilla
+from flotilla.agents._untyped import from_classes
 from shops import result_of
 from test_context import asker
 
@@ -176,3 +178,9 @@ async def test_a_member_without_a_usable_annotation_keeps_its_classes(kind):
 
     ask = asker("pydantic-ai", act, 1)
     assert await result_of(shop)
+
+
+def test_a_class_that_only_a_tool_imports_is_restored_in_another_process(tmp_path, monkeypatch):
+    (tmp_path / "lazy_billing.py").write_text("import enum\nclass Plan(enum.Enum):\n    FREE = 1\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert from_classes({"class": "lazy_billing:Plan", "value": 1}) is sys.modules.pop("lazy_billing").Plan.FREE

@@ -6,12 +6,13 @@ import pytest
 from langchain.agents import create_agent
 from langchain_core.callbacks import UsageMetadataCallbackHandler, get_usage_metadata_callback
 from langchain_core.messages import HumanMessage, SystemMessage
+from langgraph.config import get_stream_writer
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import Command
 
 import flotilla
 from flotilla.langgraph import checkpointer, tool
-from shops import result_of
+from shops import echo, result_of
 from test_langgraph import THREAD, chat, confirm
 from test_resumed_nodes import graph_of
 
@@ -83,3 +84,29 @@ async def test_a_stream_that_is_left_at_its_interrupt_has_saved_its_thread():
 
     graph = graph_of(lambda state: {state["order"]: confirm()}, checkpointer())
     assert await result_of(ask) == {"A1": "yes"}
+
+
+async def test_an_interrupt_after_an_update_of_the_state_keeps_its_id_in_a_fork():
+    @flotilla.workflow
+    async def review() -> str:
+        await graph.aupdate_state(THREAD, {}, as_node=START)
+        return await echo((await graph.ainvoke(None, THREAD))["__interrupt__"][0].id)
+
+    graph = graph_of(lambda _: confirm(), checkpointer())
+    async with flotilla.Node([review], memory=True) as node:
+        id = await (run := await node.start(review)).result()
+        assert await (await run.fork("echo")).result() == id
+
+
+async def test_a_step_in_a_node_may_use_the_stream_writer():
+    @flotilla.step
+    async def report() -> None:
+        get_stream_writer()("dropped")
+
+    async def node(_):
+        await report()
+
+    async def ask(_):
+        return [each async for each in graph_of(node).astream({}, stream_mode="custom")]
+
+    assert await result_of(ask) == []

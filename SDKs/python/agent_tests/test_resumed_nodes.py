@@ -13,7 +13,7 @@ from langgraph.types import Command, TimeoutPolicy
 import flotilla
 from flotilla.langgraph import checkpointer, tool
 from model_server import call_of
-from shops import events_of, reason_for_pause, refusal_of, result_of
+from shops import echo, events_of, reason_for_pause, refusal_of, result_of
 from test_langgraph import THREAD, chat, confirm, output, result_of_node
 from test_repeats import Bank
 
@@ -314,3 +314,15 @@ async def test_a_resumed_node_may_pay_after_an_inline_tool_that_has_paid(pay, pa
 
     await result_of_node(body)
     assert payments == ["deposit", "rest"]
+
+
+async def test_a_branch_may_pay_while_another_repeats_the_step_before_its_payment(pay, payments):
+    async def early():
+        await pay.ainvoke({"order": await echo("A")})
+
+    async def late():
+        confirm()
+        await pay.ainvoke({"order": "B"})
+
+    await result_of_node(lambda: gathered(early(), late()))
+    assert payments == ["A", "B"]

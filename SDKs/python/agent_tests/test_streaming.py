@@ -149,3 +149,7 @@ async def test_astream_events_has_the_answer_as_one_chunk():
         return [each["data"]["chunk"].text async for each in parts if each["event"] == "on_chat_model_stream"]
 
     assert await result_of(ask, "hi") == ["Done: "]
+
+
+def test_a_mistake_whose_text_resembles_a_status_is_not_transient():
+    assert not any(map(is_transient, [ValueError("512 tokens are too many"), KeyError(500), TypeError({"code": 503})]))

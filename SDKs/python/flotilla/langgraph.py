@@ -36,6 +36,7 @@ from .agents._aliases import copied
 from .agents._approvals import approve, denial
 from .agents._calls import Options, await_threads, call_tool, check_plain_call, refuse, refuse_in_step, request_model
 from .agents._context import encoded_members, own_context, unchangeable
+from .agents._langgraph_hooks import discard
 from .agents._langgraph_nodes import keeping_captures, once
 from .agents._langgraph_repeats import RUNTIME, check_start, node_of, running_node
 from .agents._langgraph_results import class_name, dump, load, shown_of
@@ -73,10 +74,6 @@ def _extended(inner: Any, kind: str, *methods: Callable[..., Any]) -> Any:
     return copy
 
 
-def _discard(chunk: object) -> None:
-    pass
-
-
 def _detach(config: Any) -> Any:
     """In a step: drops the callbacks and the channels of the graph, which belong to the workflow's loop."""
     detached = ensure_config(config)
@@ -87,7 +84,7 @@ def _detach(config: Any) -> Any:
         if name == RUNTIME or not name.startswith(_INTERNAL)
     }
     if runtime := detached["configurable"].get(RUNTIME):
-        detached["configurable"][RUNTIME] = runtime.override(stream_writer=_discard)
+        detached["configurable"][RUNTIME] = runtime.override(stream_writer=discard)
     var_child_runnable_config.set(detached)
     return detached
 
@@ -369,7 +366,7 @@ async def _call(
         def argument(name: str, item: Any) -> Any:
             if isinstance(item, ToolRuntime):
                 state = states.of(item.state)
-                return dataclasses.replace(item, config=detached, context=own, state=state, stream_writer=_discard)
+                return dataclasses.replace(item, config=detached, context=own, state=state, stream_writer=discard)
             is_injected = isinstance(call.arguments, dict) and name not in call.arguments
             return states.of(item) if is_injected else copied(item, {})
 

@@ -276,7 +276,7 @@ class _Model(Model):
                 # This class is otherwise not retried.
                 if "before receiving a finish_reason" in error.message:
                     raise ConnectionError(unfinished("flotilla.openai_agents.model")) from None
-                if is_server_failure(error):
+                if "terminal event" in error.message and is_server_failure(error.message):
                     raise ConnectionError(error.message) from None
                 raise
             # The next request sends only the fields that are set.

@@ -21,7 +21,7 @@ def _recordable(plain: Any) -> Any:
 async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
     """Sets a transcript's items. It only appends, unless earlier items have changed."""
     before = await transcript.read()
-    if items[: len(before)] != before:
+    if (kept := items[: len(before)]) != before and _recordable(kept) != before:
         await transcript._replace(_recordable(items))
     else:
         await transcript.append(*_recordable(items[len(before) :]))

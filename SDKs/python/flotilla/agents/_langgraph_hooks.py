@@ -35,6 +35,7 @@ from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids
 from ._langgraph_nodes import has_idle_timeout
 from ._langgraph_repeats import (
+    RUNTIME,
     check_retry,
     failed_tasks,
     interrupted_tasks,
@@ -120,13 +121,20 @@ class _Overlay:
         return getattr(self._module, name)
 
 
+def discard(chunk: object) -> None:
+    """The stream writer of a step."""
+
+
 def _leave_callbacks() -> None:
     """At a step's start: the workflow's callbacks would get the step's events only in the first execution."""
     for variable, *_ in _configure_hooks:
         if isinstance(variable, ContextVar) and variable.get(None) is not None:
             variable.set(None)
     if config := var_child_runnable_config.get():
-        var_child_runnable_config.set(config | {"callbacks": None})
+        settings = config.get("configurable", {})
+        if runtime := settings.get(RUNTIME):
+            settings = settings | {RUNTIME: runtime.override(stream_writer=discard)}
+        var_child_runnable_config.set(config | {"callbacks": None, "configurable": settings})
 
 
 def _jitter(low: float, high: float) -> float:
@@ -198,6 +206,15 @@ async def _run_timed_noted(task: Any, config: Any, timeout: Any, *args: Any, **k
         return await _run_timed(task, config, timeout, *args, **kwargs)
     finally:
         has_idle_timeout.set(outer)
+
+
+_update = Pregel.abulk_update_state
+
+
+async def _update_seeded(*args: Any, **kwargs: Any) -> Any:
+    if in_workflow():
+        await record_seed()
+    return await _update(*args, **kwargs)
 
 
 def _tick_checked(self: AsyncPregelLoop) -> bool:
@@ -295,6 +312,7 @@ def install() -> None:
     RunnableSeq.ainvoke, RunnableSeq.astream = _invoke_node, _stream_node  # type: ignore[method-assign]
     PregelRunner.commit = _commit_noted  # type: ignore[method-assign]
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
+    Pregel.abulk_update_state = _update_seeded  # type: ignore[method-assign]
     RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]
     RunnableWithFallbacks.runnables = property(_alternatives)  # type: ignore[method-assign, assignment]
     for chain in RunnableRetry, RunnableWithFallbacks:

@@ -31,7 +31,7 @@ def _seeds() -> list[uuid.UUID]:
 
 
 async def record_seed() -> None:
-    """Precedes each graph."""
+    """Precedes each run of a graph, and each update of its state."""
     if len(seeds := _seeds()) == 1:
         seeds.append(uuid.UUID(await decisions().fixed("message seed", str(seeds[0]))))
 

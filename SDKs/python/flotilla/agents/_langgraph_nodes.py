@@ -14,13 +14,14 @@ from typing import Any
 
 from langgraph.errors import GraphBubbleUp
 
+from .._calls import Call
 from .._execution import in_workflow, required
 from ..errors import WrongState
 from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
 from ._calls import refuse
 from ._context import captured
-from ._langgraph_repeats import failed_tasks, interrupted_tasks, node_of, run_of
+from ._langgraph_repeats import failed_tasks, interrupted_tasks, node_of, run_of, running_node
 from ._replay import count, local
 
 _SCRATCHPAD = "__pregel_scratchpad"
@@ -174,19 +175,41 @@ class _Node:
         for slot, each in self.calls.items():
             is_bypassed = each.bypassed_in is run and slot[1] not in self.taken(run)[slot[0]]
             if is_bypassed and (each.is_tool or each.precedes_tool) and not each.has_failed:
-                return "with another system prompt, model or injected argument, which could repeat its tool calls"
+                return (
+                    "with another system prompt, model or injected argument, which could repeat its tool calls; "
+                    "build those in an earlier node"
+                )
             is_earlier = each.unrepeatable == unrepeatable != "" and each.run_number < self.number_of(run)
             if is_earlier and each.may_have_worked and not self._is_reached(run, slot):
-                return f"with other messages or arguments, and would repeat at-most-once tool '{unrepeatable}'"
+                return (
+                    f"without its earlier call of at-most-once tool '{unrepeatable}', which a new call could repeat; "
+                    "keep that call and its messages the same, or interrupt in a node of its own"
+                )
         return None
 
     async def check_new_tool(self, run: Any, unrepeatable: str) -> None:
         """Refuses a tool call that may stand for an earlier one, because that or a call before it has changed."""
-        if self._risk(run, unrepeatable):
-            # Another branch may still make the earlier call.
+        while self._risk(run, unrepeatable):
+            # Another branch may still make the earlier call, even after steps of its own.
             await local("remembered calls", _Remembered).turn(sys.maxsize)
-        if risk := self._risk(run, unrepeatable):
-            raise WrongState(f"a node runs again {risk}; build those in an earlier node")
+            if (risk := self._risk(run, unrepeatable)) is None:
+                return
+            if not (steps := _open_steps(run)):
+                raise WrongState(f"a node runs again {risk}")
+            await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
+
+
+def _open_steps(run: Any) -> list[Call]:
+    """Returns the steps that a run of a node waits for."""
+    execution = required("a node")
+    return [
+        call
+        for number, step in execution.invocations.items()
+        if isinstance(call := execution.calls.get(number), Call)
+        and not call.done()
+        and (config := step.context.get(running_node)) is not None
+        and run_of(config) is run
+    ]
 
 
 def _noting_counters(config: Any, drawn: list[tuple[str, int]]) -> Any:

@@ -16,7 +16,7 @@ _MISTAKES = (TypeError, ValueError, LookupError, AttributeError, NameError, Impo
 _FINAL = ("LengthFinishReasonError", "ContentFilterFinishReasonError")
 #: Frameworks keep only the text of an error that a server reports after the status 200.
 _SERVER_FAILURE = re.compile(
-    r"(^|\bcode['\"]?[=:] ?['\"]?)(server_error|server_is_overloaded|rate_limit_exceeded|408|429|5\d\d)\b"
+    r"""\b(server_error|server_is_overloaded|rate_limit_exceeded)\b|\bcode['"]?[=:] ?['"]?(408|429|5\d\d)\b"""
 )
 _DELAY_SECONDS_MAX = 3_600.0
 
@@ -34,14 +34,16 @@ def is_transient(error: BaseException) -> bool:
             if isinstance(status := getattr(holder, name, None), int) and 400 <= status < 600:
                 return status >= 500 or status in _TRANSIENT_STATUSES
     # A response that breaks off inside an event or a character raises these kinds of `ValueError`.
-    if isinstance(error, json.JSONDecodeError | UnicodeDecodeError) or is_server_failure(error):
+    if isinstance(error, json.JSONDecodeError | UnicodeDecodeError):
+        return True
+    if getattr(error, "is_retryable", None) is True or (type(error) is ValueError and is_server_failure(str(error))):
         return True
     return not isinstance(error, (*_MISTAKES, NotImplementedError, Warning))
 
 
-def is_server_failure(error: BaseException) -> bool:
-    """Whether an error without a status stands for a temporary failure of the server."""
-    return getattr(error, "is_retryable", None) is True or _SERVER_FAILURE.search(str(error)) is not None
+def is_server_failure(message: str) -> bool:
+    """Whether the message of an error without a status names a temporary failure of the server."""
+    return _SERVER_FAILURE.search(message) is not None
 
 
 def retry_after(error: BaseException) -> float | None:

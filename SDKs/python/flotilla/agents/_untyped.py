@@ -1,11 +1,13 @@
 """Records a value with the names of its classes, for a member of a context that has no annotation to decode it."""
 
+import contextlib
 import functools
-import sys
+import importlib
 from typing import Any
 
 from .._decoding import convert, decoder, parse
 from .._encoding import encode
+from .._guard import allow_io
 
 _SEQUENCES: dict[str, Any] = {"list": list, "tuple": tuple, "set": set}
 
@@ -22,7 +24,7 @@ def with_classes(value: object) -> Any:
 
 
 def from_classes(plain: Any) -> Any:
-    """Returns the value. Raises `ValueError` or `TypeError` if a class is not loaded, or does not fit."""
+    """Returns the value. Raises `ValueError` or `TypeError` if a class is missing, or does not fit."""
     if not isinstance(plain, dict):
         return plain
     if "dict" in plain:
@@ -31,7 +33,10 @@ def from_classes(plain: Any) -> Any:
         ((name, items),) = plain.items()
         return _SEQUENCES[name](map(from_classes, items))
     module, _, path = plain["class"].partition(":")
-    kind = functools.reduce(lambda holder, name: getattr(holder, name, None), path.split("."), sys.modules.get(module))
+    kind: object = None
+    # Only the tool may have imported the module, and a replay does not run it.
+    with contextlib.suppress(ImportError, AttributeError), allow_io():
+        kind = functools.reduce(getattr, path.split("."), importlib.import_module(module))
     if not isinstance(kind, type):
         raise TypeError(f"an agent's context has held the class {plain['class']}, which this code lacks")
     return convert(decoder(kind), plain["value"])
