@@ -164,7 +164,8 @@ async def test_a_running_tool_outlasts_the_end_of_its_sibling(name: str, end: st
     async def wait() -> None:
         try:
             await flotilla.Signal("fail").receive()
-            raise flotilla.Rejected("no")
+            # The OpenAI SDK gives any error to the model that is not fatal.
+            raise (flotilla.WrongState if name == "openai-agents" else flotilla.Rejected)("no")
         finally:
             await flotilla.checkpoint("ended", True)
 

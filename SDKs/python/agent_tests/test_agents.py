@@ -173,3 +173,15 @@ async def test_an_error_of_the_system_keeps_its_file_names() -> None:
             return [error.filename, str(error)]
 
     assert await result_of(move) == ["a", "[Errno 2] Missing: 'a' -> 'b'"]
+
+
+async def test_an_error_keeps_a_text_that_its_class_builds_from_hidden_members() -> None:
+    async def body() -> None:
+        b"\xff".decode()
+
+    async def ask(_: str) -> str:
+        with pytest.raises(UnicodeDecodeError) as caught:
+            await record("read", body, Options())
+        return str(caught.value)
+
+    assert "invalid start byte" in await result_of(ask)

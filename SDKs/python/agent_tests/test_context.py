@@ -5,9 +5,11 @@ import collections
 import copy
 import dataclasses
 import random
+from collections.abc import Collection
 from typing import Any
 
 import agents
+import anyio
 import pytest
 from langchain.agents import create_agent
 from langgraph.prebuilt import ToolRuntime
@@ -19,7 +21,8 @@ import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import langgraph, openai_agents
 from flotilla.agents import ToolResult
-from shops import SHOPS, events_of, result_of, started
+from flotilla.pydantic_ai import Durability, ToolOptions
+from shops import SHOPS, echo, events_of, result_of, started
 
 pytestmark = pytest.mark.flotilla
 
@@ -33,7 +36,7 @@ class Basket:
     client: Any = None
 
 
-def asker(name: str, act: Any, count: int, **options: Any) -> Any:
+def asker(name: str, act: Any, count: int, inline: Collection[int] = (), **options: Any) -> Any:
     """Returns a function that runs `act` with a context in parallel tools, which have numbers."""
     kind = {"pydantic-ai": RunContext[Any], "openai-agents": agents.RunContextWrapper[Any]}.get(name, ToolRuntime[Any])
 
@@ -48,12 +51,14 @@ def asker(name: str, act: Any, count: int, **options: Any) -> Any:
 
     tools, script = [*map(declare, range(count))], " ".join(f"t{number}" for number in range(count))
     if name == "pydantic-ai":
-        agent = typed.shop(tools=tools)
+        agent = typed.shop(Durability(tools={f"t{n}": ToolOptions(inline=True) for n in inline}), tools=tools)
         return lambda context: agent.run(script, deps=context)
     if name == "openai-agents":
-        agent = runners.shop(tools=[openai_agents.tool(each, **options) for each in tools])
+        agent = runners.shop(
+            tools=[openai_agents.tool(each, inline=n in inline, **options) for n, each in enumerate(tools)]
+        )
         return lambda context: openai_agents.run(agent, script, context=context)
-    agent = create_agent(graphs.chat(), [*map(langgraph.tool, tools)])
+    agent = create_agent(graphs.chat(), [langgraph.tool(each, inline=n in inline) for n, each in enumerate(tools)])
     return lambda context: graphs.output(agent, context=context)(script)
 
 
@@ -236,3 +241,39 @@ async def test_a_duplicate_call_sees_the_change_of_the_first() -> None:
 
     agent = runners.shop(tools=[send])
     assert await result_of(shop) == ["sent"]
+
+
+@dataclasses.dataclass
+class Budget:
+    lock: Any
+    left: int = 100
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("lock", [asyncio.Lock, anyio.Lock, asyncio.Semaphore])
+async def test_any_lock_in_a_context_guards_it_against_inline_tools_too(name: str, lock: Any) -> None:
+    async def act(budget: Budget, _: int) -> None:
+        async with budget.lock:
+            if budget.left >= 60:
+                await echo(None)
+                budget.left -= 60
+
+    async def shop(_: str) -> int:
+        await ask(budget := Budget(lock()))
+        return budget.left
+
+    ask = asker(name, act, 3, inline={1})
+    assert await result_of(shop) == 40
+
+
+async def test_an_inline_tool_that_holds_the_lock_may_delegate_with_its_context() -> None:
+    async def spend(budget: Budget, _: int) -> None:
+        budget.left -= 10
+
+    async def shop(_: str) -> int:
+        await ask(budget := Budget(asyncio.Lock()))
+        return budget.left
+
+    delegate = asker("openai-agents", spend, 2)
+    ask = asker("openai-agents", lambda budget, _: delegate(budget), 2, inline={0, 1})
+    assert await result_of(shop) == 60

@@ -1,9 +1,11 @@
 """The IDs that LangGraph draws in a workflow, and the state that it keeps beside a graph."""
 
+import asyncio
 import functools
 
 import pytest
 from langchain.agents import create_agent
+from langchain.agents.middleware import SummarizationMiddleware
 from langchain_core.callbacks import UsageMetadataCallbackHandler, get_usage_metadata_callback
 from langchain_core.messages import HumanMessage, SystemMessage
 from langgraph.config import get_stream_writer
@@ -12,7 +14,7 @@ from langgraph.types import Command
 
 import flotilla
 from flotilla.langgraph import checkpointer, tool
-from shops import echo, result_of
+from shops import echo, events_of, reason_for_pause, result_of
 from test_langgraph import THREAD, chat, confirm
 from test_resumed_nodes import graph_of
 
@@ -110,3 +112,19 @@ async def test_a_step_in_a_node_may_use_the_stream_writer():
         return [each async for each in graph_of(node).astream({}, stream_mode="custom")]
 
     assert await result_of(ask) == []
+
+
+async def test_a_summary_that_a_deploy_adds_does_not_take_the_agents_answer():
+    @flotilla.workflow
+    async def talk() -> None:
+        await agents[-1].ainvoke({"messages": ["one", ("assistant", "two"), "three"]})
+        await flotilla.agents.approval("next")
+
+    agents = [create_agent(chat())]
+    async with asyncio.timeout(30), flotilla.Node([talk], memory=True) as node:
+        await events_of(run := await node.start(talk), flotilla.agents.ApprovalRequest, 1)
+        await run.pause()
+        summary = SummarizationMiddleware(chat(), trigger=("messages", 2), keep=("messages", 1))
+        agents.append(create_agent(chat(), middleware=[summary]))
+        await run.resume()
+        assert "was recorded for 'model'" in await reason_for_pause(run)

@@ -3,11 +3,13 @@
 import asyncio
 import contextlib
 import dataclasses
+import datetime
 import decimal
 import sys
 
 import agents
 import httpx
+import pydantic
 import pytest
 from fastmcp.client.transports import StdioTransport
 from langchain.agents import create_agent
@@ -18,7 +20,9 @@ from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import ToolRuntime
 from langgraph.types import Command, RetryPolicy
 from pydantic_ai import Agent, ConcurrencyLimiter, DeferredToolRequests, RunContext, Tool
+from pydantic_ai.capabilities import ModelFallback
 from pydantic_ai.mcp import MCPToolset
+from pydantic_ai.models.function import FunctionModel
 
 import flotilla
 import mcp_shop
@@ -288,3 +292,41 @@ async def test_a_model_by_name_gets_the_default_settings_of_that_name(server):
     await result_of(runners.output(agents.Agent(name="shop", model=model("gpt-5.4", stream=False))), "hi")
     assert server.requests[0] == server.requests[1]
     assert "verbosity" in str(server.requests[0])
+
+
+class Invoice(pydantic.BaseModel):
+    due: datetime.datetime
+
+
+@pytest.mark.parametrize("kind", [Invoice, dict])
+async def test_a_result_with_a_time_zone_keeps_its_type(kind):
+    def bill() -> kind:
+        return result
+
+    async def ask(script):
+        return (await openai_agents.run(agent, script)).new_items[1].output == result
+
+    result = kind(due=datetime.datetime(2027, 1, 2, tzinfo=datetime.UTC))
+    agent = runners.shop(tools=[openai_agents.tool(bill)])
+    assert await result_of(ask, "bill")
+
+
+async def test_the_model_reads_an_error_of_flotilla_that_is_not_fatal():
+    def find() -> None:
+        raise flotilla.NotFound("no such order")
+
+    assert "error" in await result_of(runners.output(runners.shop(tools=[openai_agents.tool(find)])), "find")
+
+
+async def test_a_fallback_follows_a_model_whose_attempts_time_out():
+    async def stall(messages, info):
+        await asyncio.Event().wait()
+
+    durability = Durability(retry=flotilla.Retry(1, attempt_timeout=3), stream=False)
+    agent = Agent(FunctionModel(stall), name="shop", capabilities=[ModelFallback("openai-chat:spare"), durability])
+    assert await result_of(typed.output(agent), "hi") == "Done: "
+
+
+def test_a_model_cannot_have_a_heartbeat_timeout():
+    with pytest.raises(flotilla.InvalidInput, match="attempt_timeout"):
+        Durability(retry=flotilla.Retry(2, heartbeat_timeout=5))

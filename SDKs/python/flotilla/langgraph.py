@@ -158,7 +158,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         async def start(config: object) -> Any:
             answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
             node = ensure_config()["metadata"].get("langgraph_node")
-            return await request_model(request, options, digest([node, identity]), answered, _calls_in)
+            return await request_model(request, options, node or "", identity, answered, _calls_in)
 
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])
         # A deploy may edit the system prompt of a recorded request. Within one execution, that is another request.
@@ -353,8 +353,10 @@ async def _call(
     closure: object,
     injected: object,
 ) -> Any:
+    context = getattr(config["configurable"].get(RUNTIME), "context", None)
     if options.inline:
-        return await call_tool(call, lambda: execute(input, config=config), options, shown_of, waits=(GraphBubbleUp,))
+        body = functools.partial(execute, input, config=config)
+        return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))
 
     async def invoke() -> Any:
         detached, given = _detach(config), input
@@ -386,7 +388,6 @@ async def _call(
         check_settings()
         return dump(result)
 
-    context = getattr(config["configurable"].get(RUNTIME), "context", None)
     return await call_tool(
         call,
         invoke,

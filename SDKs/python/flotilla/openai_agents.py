@@ -18,7 +18,13 @@ from agents.function_schema import FuncSchema, function_schema
 from agents.models.chatcmpl_stream_handler import ChatCmplStreamHandler
 from agents.models.fake_id import FAKE_RESPONSES_ID
 from agents.run import AgentRunner
-from agents.run_internal import agent_runner_helpers, run_loop, tool_execution, turn_preparation, turn_resolution
+from agents.run_internal import (
+    agent_runner_helpers,
+    run_loop,
+    tool_execution,
+    turn_preparation,
+    turn_resolution,
+)
 from agents.tool import (
     _FailureHandlingFunctionToolInvoker,
     _FunctionToolInvocationResult,
@@ -38,7 +44,7 @@ from ._guard import allow_io
 from ._logging import is_replaying
 from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, text_writer
-from .agents._agent_runs import agent_run
+from .agents._agent_runs import agent_run, ends_agent
 from .agents._approvals import approve, denial
 from .agents._calls import Options, await_threads, call_tool, check_plain_call, refuse, refuse_in_step, request_model
 from .agents._context import lock_of, own_context
@@ -48,6 +54,7 @@ from .agents._openai_sessions import DurableSession
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults, with_defaults
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model, is_server_failure, unfinished
+from .agents._untyped import from_classes, with_classes
 from .errors import FlotillaError, WorkflowCodeError
 
 __all__ = ["mcp_server", "model", "run", "session", "tool"]
@@ -213,10 +220,10 @@ def _items(input: Any) -> list[dict[str, Any]]:
 
 
 def _identity(items: list[dict[str, Any]]) -> str:
-    """Identifies a request by its agent, and what users and tools have said. Approvals reorder the results."""
+    """Identifies a request by what users and tools have said. Approvals reorder the results."""
     results = sorted((each for each in items if "output" in each), key=lambda each: str(each.get("call_id")))
     questions = [each.get("content") for each in items if each.get("role") == "user"]
-    return digest([_first_agent.get(), questions, [each["output"] for each in results]])
+    return digest([questions, [each["output"] for each in results]])
 
 
 def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
@@ -285,7 +292,9 @@ class _Model(Model):
 
         items = _items(kwargs["input"] if "input" in kwargs else args[1])
         answered = {each.get("call_id") for each in items if "output" in each}
-        recorded = await request_model(request, self._options, _identity(items), answered, _calls_in)
+        recorded = await request_model(
+            request, self._options, _first_agent.get(), _identity(items), answered, _calls_in
+        )
         # The client library does not validate either, and providers differ in details.
         output = responses.Response.construct(output=recorded["output"]).output
         return ModelResponse(**recorded | {"output": output, "usage": _USAGE.validate_python(recorded["usage"])})
@@ -389,9 +398,11 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             start = "inline" if function_tool._is_agent_tool else "step"
         if (denied := await denial(call, start, context.context)) is not None:
             return _FunctionToolInvocationResult(denied.reason, is_sdk_generated_error=True)
-        if start == "step":
+        if start == "step" or isinstance(invoker, _Invoker):
             # The wait for the context's lock must not use up a timeout.
-            queue = lock_of(context.context, (call.name, digest(call.arguments)), "timeout")
+            queue = lock_of(
+                context.context, (call.name, digest(call.arguments)) if start == "step" else None, "timeout"
+            )
     async with queue or contextlib.nullcontext():
         return await _invoke_function_tool_with_metadata(
             function_tool=function_tool, context=context, arguments=arguments
@@ -408,6 +419,10 @@ def _to_completed_call_args(self: FuncSchema, data: Any) -> Any:
 
 
 FuncSchema.to_call_args = _to_completed_call_args  # type: ignore[method-assign]
+
+
+def _is_same(back: object, result: object) -> bool:
+    return type(back) is type(result) and (back == result) is True
 
 
 class _Invoker(_FailureHandlingFunctionToolInvoker):
@@ -449,9 +464,8 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
             return await self._call(ctx, input)
         except Exception as error:
             # The model would continue after a cancellation, and would repeat a call whose outcome is unknown.
-            if isinstance(error, FlotillaError | WorkflowCodeError) or not isinstance(
-                invoker, _FailureHandlingFunctionToolInvoker
-            ):
+            is_fatal = ends_agent(error) or isinstance(error, WorkflowCodeError)
+            if is_fatal or not isinstance(invoker, _FailureHandlingFunctionToolInvoker):
                 raise
             text = await maybe_invoke_function_tool_failure_error_function(
                 function_tool=self._inner, context=ctx, error=error
@@ -467,7 +481,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
             body = functools.partial(self._invoke_tool_impl, ctx, input)
             given = parsed(input or "{}")
             with pending_defaults(await argument_defaults(call.name, self._validated(given) or {}, given)):
-                return await call_tool(call, body, self._options, lambda result: (result, False))
+                return await call_tool(call, body, self._options, lambda result: (result, False), ctx.context)
 
         async def invoke() -> dict[str, Any]:
             if not inspect.iscoroutinefunction(getattr(self._inner, "__wrapped__", self._invoke_tool_impl)):
@@ -485,6 +499,8 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         if "usage" in outcome:
             ctx.usage.add(_USAGE.validate_python(outcome["usage"]))
         try:
+            if "withClasses" in outcome:
+                return from_classes(outcome["withClasses"])
             return self._result.validate_python(outcome["output"]) if "isTyped" in outcome else outcome["output"]
         except Exception as error:
             # The model would take this for a failure of the call, and repeat it.
@@ -495,14 +511,17 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         return TypeAdapter(typing.get_type_hints(self._inner.__wrapped__)["return"])
 
     def _dump(self, result: object) -> dict[str, Any]:
-        """The model reads `str(result)`, so a result that does not come back with that text is recorded as it."""
+        """The model reads `str(result)`, so a result that does not come back equal is recorded as that text."""
         with contextlib.suppress(Exception):
             plain = json.loads(json.dumps(to_jsonable_python(result), allow_nan=False))
             is_structured = agents.ItemHelpers._convert_tool_output_as_structured(result) is not None
             if repr(plain) == repr(result) or is_structured or self._inner.output_json_schema:
                 return {"output": plain}
-            if str(self._result.validate_python(plain)) == str(result):
+            if str(back := self._result.validate_python(plain)) == str(result) or _is_same(back, result):
                 return {"output": plain, "isTyped": True}
+        with contextlib.suppress(Exception):
+            if _is_same(from_classes(described := with_classes(result)), result):
+                return {"output": str(result), "withClasses": described}
         return {"output": str(result)}
 
 

@@ -46,7 +46,7 @@ from .agents._decisions import decisions
 from .agents._outputs import argument_defaults, restored, with_defaults
 from .agents._replay import digest, stable_id
 from .agents._retries import check_finish, for_model, unfinished
-from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
+from .errors import InvalidInput, Rejected, RunCancelled, StepFailed, StepTimedOut, TimedOut, Unencodable
 
 __all__ = ["Durability", "ToolOptions"]
 
@@ -157,6 +157,7 @@ async def _call_inline(self: Any, name: str, tool_args: dict[str, Any], ctx: Run
         lambda: _call_function(self, name, arguments, ctx, tool),
         Options(inline=True, stream=not durability or durability._tools.get(name, Options()).stream),
         lambda result: (getattr(result, "return_value", result), False),
+        ctx.deps,
         waits=(ApprovalRequired, CallDeferred),
     )
 
@@ -174,8 +175,16 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
         if isinstance(operation_id, durable.ToolsetCallToolId):
             return await self._call_tool(cache_key[0], cache_key[2], body, config)
         if isinstance(operation_id, durable.ModelRequestId):
-            identity = name.partition("__model.")[0], _identity(cache_key[1])
-            return await request_model(lambda: _detached(body), config, identity, _answered(cache_key[1]), _calls_in)
+            agent, history = name.partition("__model.")[0], cache_key[1]
+            try:
+                return await request_model(
+                    lambda: _detached(body), config, agent, _identity(history), _answered(history), _calls_in
+                )
+            except StepFailed as error:
+                if not isinstance(error.cause, StepTimedOut):
+                    raise
+                # A fallback takes only pydantic-ai's own errors.
+                raise ModelConnectionError(model_name=name, message=str(error), phase="read") from error
         return await record(name, lambda: _detached(body), config)
 
     async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:

@@ -16,7 +16,7 @@ from .._execution import required
 from .._steps import Retry, Step, step
 from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, WrongState
 from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool, unrepeated
-from ._context import Changes, lock_of, lost, watching_captures
+from ._context import Changes, lock_holders, lock_of, lost, watching_captures
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed
@@ -131,20 +131,30 @@ async def _interruptibly(body: Body) -> Any:
 async def request_model(
     body: Body,
     options: Options,
+    asker: str,
     identity: object,
     answered: Collection[object],
     calls_in: Callable[[Any], list[ToolCall]],
 ) -> Any:
-    """Records a model request, unless the agent has to end. It holds the results of the `answered` call IDs."""
+    """Records a model request of an agent or a node, unless that has to end.
+
+    The request holds the results of the `answered` call IDs.
+    """
 
     async def request() -> Any:
         # The ID keeps apart the decisions about equal calls, such as those of a request that a fork repeats.
-        return {"response": well_formed(await _interruptibly(body)), "id": secrets.token_hex(4)}
+        return {"response": well_formed(await _interruptibly(body)), "id": secrets.token_hex(4), "asker": asker}
 
     proceed()
     await decisions().move_on(answered)
     proceed()
-    recorded = await record("model", request, options, identity)
+    recorded = await record("model", request, options, (asker, identity))
+    # Outside strict mode, a request with other messages takes the record at its position.
+    if recorded["asker"] != asker:
+        required("an agent").doubt(
+            f"a model request of '{asker}' would get an answer that was recorded for '{recorded['asker']}', "
+            "which is right only if that agent or node was renamed"
+        )
     decisions().expect(calls_in(recorded["response"]), recorded["id"])
     return recorded["response"]
 
@@ -230,13 +240,15 @@ async def call_tool(
 
     async def run() -> Any:
         try:
-            if options.inline:
-                return await announced()
-            lock = lock_of(context, (call.name, identity[1]))
+            lock = lock_of(context, None if options.inline else (call.name, identity[1]))
             has_to_wait = lock is not None and lock.locked()
             async with lock or contextlib.nullcontext():
                 if has_to_wait:
                     proceed()
+                if options.inline:
+                    if lock is not None:
+                        lock_holders.set((*lock_holders.get(), lock))
+                    return await announced()
                 with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
                     return await record(f"tool:{call.name}", announced, options, identity, context)
         except Exception as problem:

@@ -8,7 +8,6 @@ import collections
 import contextlib
 import copy
 import inspect
-import threading
 import typing
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
@@ -29,7 +28,10 @@ from ._untyped import from_classes, with_classes
 
 #: In a tool's step: the context to give to the tool.
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
-_LOCKS = (asyncio.Lock, type(threading.Lock()), type(threading.RLock()))
+#: The inline tools around the running code that hold a context's lock. Their delegates share another one.
+lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
+#: The names of such classes in asyncio, threading and anyio.
+_LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore", "Condition"})
 
 
 def _members(context: Any) -> dict[Any, Any]:
@@ -47,11 +49,13 @@ def lock_of(context: Any, call: object, use: str = "step") -> asyncio.Lock | Non
     """Returns the lock of the calls that must see each other's changes, which parallel copies would hide.
 
     Those are all calls if the context has a lock. Otherwise they are equal calls, which a tool may check for.
+    An inline tool uses the object itself, and so passes no `call`.
     """
-    if context is None:
+    has_lock = any(kind.__name__ in _LOCKS for each in _attributes(context).values() for kind in type(each).__mro__)
+    if context is None or (call is None and not has_lock):
         return None
-    has_lock = any(isinstance(each, _LOCKS) for each in _attributes(context).values())
-    return local(("context lock", use, id(context), None if has_lock else call), lambda: (context, asyncio.Lock()))[1]
+    key = "context lock", use, id(context), lock_holders.get(), None if has_lock else call
+    return local(key, lambda: (context, asyncio.Lock()))[1]
 
 
 def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:

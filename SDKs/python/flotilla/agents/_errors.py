@@ -96,6 +96,9 @@ def restore(described: dict[str, Any]) -> Exception:
             for slot, item in described.get("slots", {}).items():
                 setattr(problem, slot, item)
             # Its text may need an attribute that has not come back.
-            str(problem)
+            if not str(problem) and isinstance(problem, UnicodeError):
+                members = {"__module__": "builtins", "__str__": BaseException.__str__}
+                kind = type(type(problem).__name__, (type(problem),), members)
+                return BaseException.__new__(kind, *args)
             return problem
     return Exception(*args)

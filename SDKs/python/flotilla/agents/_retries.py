@@ -9,6 +9,7 @@ import time
 
 from .._error_classes import causes
 from .._steps import Retry
+from ..errors import InvalidInput
 
 _TRANSIENT_STATUSES = (408, 409, 425, 429)
 _MISTAKES = (TypeError, ValueError, LookupError, AttributeError, NameError, ImportError, AssertionError)
@@ -85,6 +86,8 @@ def unfinished(holder: str) -> str:
 
 def for_model(retry: Retry, *never: type[BaseException], but: tuple[type[BaseException], ...] = ()) -> Retry:
     """Completes a policy for model requests. `but` has the subclasses of `never` that are retried."""
+    if retry.heartbeat_timeout is not None:
+        raise InvalidInput("a model sends no heartbeats; use attempt_timeout, or the read timeout of its client")
 
     def may_retry(error: BaseException) -> bool:
         return isinstance(error, but) or (not isinstance(error, never) and is_transient(error))

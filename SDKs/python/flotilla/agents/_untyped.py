@@ -1,4 +1,4 @@
-"""Records a value with the names of its classes, for a member of a context that has no annotation to decode it."""
+"""Records a value with the names of its classes, if it has no annotation to decode it."""
 
 import contextlib
 import functools
@@ -38,5 +38,5 @@ def from_classes(plain: Any) -> Any:
     with contextlib.suppress(ImportError, AttributeError), allow_io():
         kind = functools.reduce(getattr, path.split("."), importlib.import_module(module))
     if not isinstance(kind, type):
-        raise TypeError(f"an agent's context has held the class {plain['class']}, which this code lacks")
+        raise TypeError(f"a tool has left a value of the class {plain['class']}, which this code lacks")
     return convert(decoder(kind), plain["value"])
