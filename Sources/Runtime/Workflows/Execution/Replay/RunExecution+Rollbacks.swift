@@ -92,15 +92,18 @@ extension RunExecution {
         if state.withLock({ $0.unclaimed.patchBeforeDroppedStep != nil }) { try checkSkippedPatch(action()) }
     }
 
-    /// Call this before a started step runs again. Without a patch, another closure of its name may have got its record.
+    /// Call this before a started step runs again. Without a patch, it may lack the result of a step on the new side, or
+    /// another closure of its name may have got its record.
     func checkPatches(continuing step: RecordKey) throws {
         // An added call may lie before a patch that the code still has.
         guard state.withLock({ !$0.unclaimed.patches.isEmpty && !$0.scheduler.hasAddedCall }) else { return }
         try checkShadowedPatches()
         let (known, next) = (recorded.fingerprint(of: step.key), StepKey(step.key.name.text, step.key.occurrence + 1))
-        guard known == 0 || Fingerprint.isUnknownUndo(known),
-            step.key.occurrence > 0 || recorded.steps[next] != nil || recorded.begunAt(of: next) != nil
-        else { return }
+        let mayBeSwapped =
+            (known == 0 || Fingerprint.isUnknownUndo(known))
+            && (step.key.occurrence > 0 || recorded.steps[next] != nil || recorded.begunAt(of: next) != nil)
+        let time = recorded.attempts[step.key]?.failedAt ?? recorded.begunAt(of: step.key) ?? .min
+        guard mayBeSwapped || state.withLock({ $0.unclaimed.patches.contains { $0.value < time } }) else { return }
         // This moves the records before the position to the passed ones.
         _ = laterRecord
         if let patch = state.withLock({ $0.unclaimed.patchBeforeDroppedStep ?? $0.unclaimed.patchBeforeUnclaimedStep })

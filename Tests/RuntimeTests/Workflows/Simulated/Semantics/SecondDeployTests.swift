@@ -43,6 +43,27 @@ import Testing
         #expect(world.effects == ["a", "b", "new", "undo b"] + (isAccepted ? [] : ["undo new"]) + ["undo a"])
     }
 
+    @Test("code without a patch retries a later step only if it still has the patch's step", arguments: [false, true])
+    func retryAfterPatch(isRetired: Bool) async throws {
+        @Sendable func code(asks: Bool) -> [any RegisterableWorkflow] {
+            let workflow = Semantics.workflow { context in
+                let hasDiscount = asks ? try await context.patched("discount") : isRetired
+                let amount = hasDiscount ? try await context.step("discount") { _ in 3 } : 5
+                try await context.step("charge", retry: RetryPolicy(attempts: 1_000)) { _ in
+                    world.add("charge \(amount)")
+                    if asks { throw Semantics.Declined() }
+                }
+            }
+            return [workflow]
+        }
+        try await play(code(asks: true)) { simulation in
+            #expect(try await check(code(asks: false), simulation) == (isRetired ? [] : [.pauses]))
+            try await deploy(code(asks: false), simulation)
+            #expect(try await simulation.status(after: 120) == (isRetired ? .completed : .paused))
+        }
+        #expect(Set(world.effects) == ["charge 3"])
+    }
+
     @Test("an accepted wait that is still open does not cover the next deploy")
     func openAcceptance() async throws {
         let accepted = saga("a", "approval", "b", isStrict: true)
