@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import types
 from datetime import date
 from typing import Any
 
@@ -175,13 +176,24 @@ async def test_an_error_of_the_system_keeps_its_file_names() -> None:
     assert await result_of(move) == ["a", "[Errno 2] Missing: 'a' -> 'b'"]
 
 
-async def test_an_error_keeps_a_text_that_its_class_builds_from_hidden_members() -> None:
+class Refused(Exception):
+    def __init__(self, request: object) -> None:
+        self.request = request
+
+    def __str__(self) -> str:
+        return f"invalid {self.request.method}"
+
+
+@pytest.mark.parametrize(
+    "problem", [UnicodeDecodeError("utf-8", b"\xff", 0, 1, "invalid"), Refused(types.SimpleNamespace(method="GET"))]
+)
+async def test_an_error_keeps_its_class_and_a_text_that_needs_a_lost_member(problem: Exception) -> None:
     async def body() -> None:
-        b"\xff".decode()
+        raise problem
 
     async def ask(_: str) -> str:
-        with pytest.raises(UnicodeDecodeError) as caught:
+        with pytest.raises(type(problem)) as caught:
             await record("read", body, Options())
         return str(caught.value)
 
-    assert "invalid start byte" in await result_of(ask)
+    assert await result_of(ask) == str(problem)

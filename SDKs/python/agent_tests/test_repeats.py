@@ -378,3 +378,15 @@ async def test_a_timeout_arrives_after_a_plain_tool_has_ended(name, monkeypatch)
     async with asyncio.timeout(60), flotilla.Node([trip], memory=True) as node:
         await (await node.start(trip)).result()
     assert order == ["book", "undo"]
+
+
+async def test_a_turn_does_not_erase_one_that_has_ended_since_it_read_the_transcript():
+    transcript = flotilla.Transcript("messages", str)
+
+    async def turn(seconds):
+        items = await transcript.read()
+        await asyncio.sleep(seconds)
+        await update_transcript(transcript, [*items, f"turn {seconds}"])
+
+    with pytest.raises(flotilla.RunFailed, match="since this task read it"):
+        await result_of(lambda _: asyncio.gather(turn(1), turn(2)))

@@ -330,3 +330,36 @@ async def test_a_fallback_follows_a_model_whose_attempts_time_out():
 def test_a_model_cannot_have_a_heartbeat_timeout():
     with pytest.raises(flotilla.InvalidInput, match="attempt_timeout"):
         Durability(retry=flotilla.Retry(2, heartbeat_timeout=5))
+
+
+@pytest.mark.parametrize("wrap", [tool, openai_agents.tool])
+def test_a_wrapped_tool_keeps_its_options_if_it_is_wrapped_again(wrap):
+    def secret() -> None:
+        """Hides."""
+
+    wrapped = wrap(secret, stream=False)
+    assert wrap(wrapped) is wrapped
+    with pytest.raises(flotilla.InvalidInput, match="wrapped already"):
+        wrap(wrapped, at_most_once=True)
+
+
+@pytest.mark.parametrize("wrap", [graphs.output, runners.output])
+async def test_a_file_name_that_is_not_utf8_does_not_end_the_agent(wrap):
+    def find() -> str:
+        """Finds."""
+        return "caf\udce9"
+
+    is_graph = wrap is graphs.output
+    agent = create_agent(graphs.chat(), [tool(find)]) if is_graph else runners.shop(tools=[openai_agents.tool(find)])
+    assert await result_of(wrap(agent), "find") == "Done: caf\ufffd"
+
+
+async def test_a_result_whose_json_masks_a_secret_does_not_come_back_with_the_mask():
+    def login() -> pydantic.SecretStr:
+        return pydantic.SecretStr("hunter2")
+
+    async def ask(script):
+        return type((await openai_agents.run(agent, script)).new_items[1].output).__name__
+
+    agent = runners.shop(tools=[openai_agents.tool(login)])
+    assert await result_of(ask, "login") == "str"

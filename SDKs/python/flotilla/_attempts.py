@@ -5,7 +5,6 @@ import concurrent.futures
 import contextlib
 import decimal
 import functools
-import math
 import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator
 from contextvars import Context, ContextVar
@@ -70,8 +69,8 @@ class Attempt(Work):
     _beat_refusal: bytes | None = None
     #: The calls in executors that the cancellation of an async step could not stop. None if the answer need not wait.
     unstopped: list[concurrent.futures.Future[Any]] | None = None
-    #: Whether it waits for those calls however long they take.
-    awaits_threads = False
+    #: Set by an async step that only wraps a thread. A cancellation then waits for its result, as for a `def` step.
+    is_blocking = False
     _threads_deadline = 0.0
 
     def __init__(
@@ -203,14 +202,15 @@ class Attempt(Work):
                 log.exception("retry_after of step %s has failed, so the usual backoff applies", self.invocation.name)
 
     def abort(self, may_abandon: bool) -> None:
+        if self.is_blocking and not may_abandon:
+            return
         # The flag precedes the look at the doubt, which the attempt's thread may end at any time.
         was_aborted, self.is_aborted = self.is_aborted, True
         if self._task is None and self._needs_table():
             return
         if self._task is not None and not was_aborted:
             _watch_cancellations()
-            self.unstopped = []
-            self._threads_deadline = math.inf if self.awaits_threads else self.host.loop.time() + _THREAD_SECONDS
+            self.unstopped, self._threads_deadline = [], self.host.loop.time() + _THREAD_SECONDS
         if may_abandon:
             self._threads_deadline = 0.0
         super().abort(may_abandon)

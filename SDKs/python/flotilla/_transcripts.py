@@ -1,5 +1,7 @@
 """Lists that survive `continue_as_new`."""
 
+import asyncio
+import weakref
 from types import GenericAlias
 from typing import Generic
 
@@ -9,6 +11,13 @@ from ._codec import Codec
 from ._encoding import options
 from ._execution import required
 from ._typing import JSON, TypeForm, Value
+
+_read_lengths = weakref.WeakKeyDictionary[object, dict[str, int]]()
+
+
+def read_lengths() -> dict[str, int]:
+    """Returns the lengths of the transcripts that the running task has read, and has not changed since."""
+    return _read_lengths.setdefault(task, {}) if (task := asyncio.current_task()) else {}
 
 
 class Transcript(Generic[Value]):
@@ -45,6 +54,7 @@ class Transcript(Generic[Value]):
             self._codec.decode, payload, f"transcript '{self.name}'", marked=None if marked is payload else marked
         )
         execution.compare("transcript", self.name, payload, items)
+        read_lengths()[self.name] = len(items)
         return _field_sets.restored(items, sent)
 
     async def clear(self) -> None:
@@ -52,5 +62,7 @@ class Transcript(Generic[Value]):
         await self._call("clear")
 
     async def _call(self, action: str, payload: bytes = b"") -> bytes:
+        execution = required("a transcript")
+        read_lengths().pop(self.name, None)
         # A cancellation between `clear` and `append` would lose the items.
-        return await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)
+        return await execution.ask(frames.TRANSCRIPT, self.name, options(action=action), payload)

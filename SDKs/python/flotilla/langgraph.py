@@ -34,7 +34,16 @@ from .agents import (
 )
 from .agents._aliases import copied
 from .agents._approvals import approve, denial
-from .agents._calls import Options, await_threads, call_tool, check_plain_call, refuse, refuse_in_step, request_model
+from .agents._calls import (
+    Options,
+    await_threads,
+    call_tool,
+    check_no_options,
+    check_plain_call,
+    refuse,
+    refuse_in_step,
+    request_model,
+)
 from .agents._context import encoded_members, own_context, unchangeable
 from .agents._langgraph_hooks import discard
 from .agents._langgraph_nodes import keeping_captures, once
@@ -239,6 +248,9 @@ class _Denied:
 
 def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | None, inner: Any) -> Any:
     inner = inner if isinstance(inner, BaseTool) else tools.tool(inner)
+    if _langgraph_hooks.DURABLE in (inner.metadata or {}):
+        check_no_options(inner.name, options, needs_approval, timeout)
+        return inner
     function = getattr(inner, "coroutine", None) or getattr(inner, "func", None)
     options, closure = options.around(function), function if in_workflow() else None
     base = type(inner)

@@ -5,7 +5,6 @@ import contextlib
 import copy
 import dataclasses
 import functools
-import inspect
 import json
 import typing
 from collections.abc import AsyncIterator, Callable
@@ -26,6 +25,7 @@ from agents.run_internal import (
     turn_resolution,
 )
 from agents.tool import (
+    _SYNC_FUNCTION_TOOL_MARKER,
     _FailureHandlingFunctionToolInvoker,
     _FunctionToolInvocationResult,
     _invoke_function_tool_with_metadata,
@@ -46,7 +46,16 @@ from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, text_writer
 from .agents._agent_runs import agent_run, ends_agent
 from .agents._approvals import approve, denial
-from .agents._calls import Options, await_threads, call_tool, check_plain_call, refuse, refuse_in_step, request_model
+from .agents._calls import (
+    Options,
+    await_threads,
+    call_tool,
+    check_no_options,
+    check_plain_call,
+    refuse,
+    refuse_in_step,
+    request_model,
+)
 from .agents._context import lock_of, own_context
 from .agents._decisions import needs_same_approvals
 from .agents._openai_mcp import DURABLE, mcp_server
@@ -378,6 +387,9 @@ def tool(
         return functools.partial(tool, retry=retry, at_most_once=at_most_once, inline=inline, stream=stream)
     if not isinstance(inner, FunctionTool):
         inner = agents.function_tool(inner)
+    if isinstance(inner.on_invoke_tool, _Invoker):
+        check_no_options(inner.name, Options(retry, at_most_once, inline, stream))
+        return inner
     # A delegate makes steps of its own, and may ask for approvals.
     inline = inline or inner._is_agent_tool
     # A guardrail sees the result only after its step.
@@ -484,7 +496,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
                 return await call_tool(call, body, self._options, lambda result: (result, False), ctx.context)
 
         async def invoke() -> dict[str, Any]:
-            if not inspect.iscoroutinefunction(getattr(self._inner, "__wrapped__", self._invoke_tool_impl)):
+            if getattr(self._inner.on_invoke_tool, _SYNC_FUNCTION_TOOL_MARKER, False):
                 await_threads()
             own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
             own.usage, own.context = copy.deepcopy(before), own_context.get()
@@ -517,7 +529,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
             is_structured = agents.ItemHelpers._convert_tool_output_as_structured(result) is not None
             if repr(plain) == repr(result) or is_structured or self._inner.output_json_schema:
                 return {"output": plain}
-            if str(back := self._result.validate_python(plain)) == str(result) or _is_same(back, result):
+            if _is_same(self._result.validate_python(plain), result):
                 return {"output": plain, "isTyped": True}
         with contextlib.suppress(Exception):
             if _is_same(from_classes(described := with_classes(result)), result):

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Coroutine
+from contextvars import ContextVar
 from typing import Any, overload
 
 from .._blocking import BlockingRun
@@ -18,6 +19,24 @@ from ._events import ApprovalAnswer, ApprovalRequest, ToolCall, events, has_larg
 from ._replay import digest
 
 _DENIED = "The tool call was denied."
+
+
+class Requests:
+    """The open approvals of code that a framework may leave running, although it has dropped the result."""
+
+    def __init__(self) -> None:
+        self.tasks: list[asyncio.Task[Any]] = []
+        self.is_withdrawn = False
+
+    def withdraw(self) -> None:
+        """Cancels the tasks that wait for an answer, and those that will ask."""
+        self.is_withdrawn = True
+        for task in self.tasks:
+            task.cancel()
+
+
+#: Those of the enclosing nodes.
+enclosing_requests: ContextVar[tuple[Requests, ...]] = ContextVar("flotilla.requests", default=())
 
 
 async def approval(
@@ -52,6 +71,19 @@ async def _decided(call: ToolCall, wanted: str, timeout: float | None, context: 
 
 
 async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
+    holders, task = enclosing_requests.get(), required("an approval").branch()
+    if any(each.is_withdrawn for each in holders):
+        raise asyncio.CancelledError
+    for each in holders:
+        each.tasks.append(task)
+    try:
+        return await _request(name, arguments, call_id, timeout)
+    finally:
+        for each in holders:
+            each.tasks.remove(task)
+
+
+async def _request(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
     # Some providers reuse the IDs of calls, and a late answer must not approve another call.
     id = (await uuid(f"approval:{name}:{digest(arguments)}")).hex
     decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)

@@ -59,6 +59,12 @@ class Options:
         return dataclasses.replace(self, retry=retry, at_most_once=at_most_once)
 
 
+def check_no_options(name: str, *options: object) -> None:
+    """Precedes the return of a tool that is wrapped already. Another wrapper would hide its options."""
+    if any(each not in (Options(), False, None) for each in options):
+        raise InvalidInput(f"tool '{name}' is wrapped already; pass all options to one wrapper")
+
+
 def refuse(message: str) -> NoReturn:
     """Pauses the run until its code is fixed, even if a framework catches the error."""
     execution = required("an agent")
@@ -81,9 +87,9 @@ def check_plain_call(name: str, options: Options) -> None:
 
 
 def await_threads() -> None:
-    """In the step of a `def` tool: a cancellation waits for the framework's thread, as for that of a `def` step."""
+    """In the step of a `def` tool: a cancellation waits for its result, although a framework runs the thread."""
     if (attempt := _attempts.current.get()) is not None:
-        attempt.awaits_threads = True
+        attempt.is_blocking = True
 
 
 async def _unless_refused(body: Body) -> Any:
@@ -143,7 +149,7 @@ async def request_model(
 
     async def request() -> Any:
         # The ID keeps apart the decisions about equal calls, such as those of a request that a fork repeats.
-        return {"response": well_formed(await _interruptibly(body)), "id": secrets.token_hex(4), "asker": asker}
+        return {"response": await _interruptibly(body), "id": secrets.token_hex(4), "asker": asker}
 
     proceed()
     await decisions().move_on(answered)
@@ -169,7 +175,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
         nonlocal latest
         latest = recorded = changes.begin()
         try:
-            result = await _unless_refused(body)
+            result = well_formed(await _unless_refused(body))
         except Exception as problem:
             if isinstance(problem, FlotillaError):
                 raise
@@ -202,7 +208,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
 
 
 def _text(value: object) -> str:
-    if isinstance(value, str):
+    if isinstance(value := well_formed(value), str):
         return value
     return to_json(value, bytes_mode="base64", fallback=lambda each: type(each).__name__).decode()
 

@@ -4,6 +4,7 @@ Registering those classes instead would change what the application's own steps 
 """
 
 import contextlib
+import functools
 import json
 import os
 from types import SimpleNamespace
@@ -14,6 +15,7 @@ from pydantic_core import PydanticCustomError, ValidationError
 from .._error_classes import error
 
 _MEMBER_MAX = 4_000
+_TEXT_MAX = 1_000
 _PROBLEMS_MAX = 10
 _CHANGES_MAX = 16_000
 
@@ -53,6 +55,7 @@ def _describe(problem: Exception) -> dict[str, Any]:
     described = {
         "classes": [_name(kind) for kind in type(problem).__mro__ if issubclass(kind, Exception)],
         "args": _small(problem.args, [str(problem)[:_MEMBER_MAX]]),
+        "text": str(problem)[:_TEXT_MAX],
         "attributes": {name: _small(item) for name, item in vars(problem).items() if not name.startswith("__")},
     }
     # Retry policies and handlers read the status of an HTTP client's error.
@@ -68,6 +71,23 @@ def _describe(problem: Exception) -> dict[str, Any]:
     if isinstance(problem, ExceptionGroup):
         described |= {"args": [problem.message], "members": [*map(_describe, problem.exceptions[:_PROBLEMS_MAX])]}
     return described
+
+
+@functools.cache
+def _printable(kind: type[Exception]) -> type[Exception]:
+    members = {"__module__": kind.__module__, "__str__": lambda self: self._text}
+    return type(kind.__name__, (kind,), members)
+
+
+def _built(kind: type[Exception], args: list[Any], described: dict[str, Any]) -> Exception:
+    problem = kind.__new__(kind, *args)
+    problem.args = tuple(args)
+    vars(problem).update(described["attributes"])
+    if "status" in described:
+        vars(problem)["response"] = SimpleNamespace(status_code=described["status"], headers={})
+    for slot, item in described.get("slots", {}).items():
+        setattr(problem, slot, item)
+    return problem
 
 
 def restore(described: dict[str, Any]) -> Exception:
@@ -88,17 +108,12 @@ def restore(described: dict[str, Any]) -> Exception:
         args = [*args, [*map(restore, described["members"])]]
     for name in described["classes"]:
         with contextlib.suppress(Exception):
-            problem = loaded[name].__new__(loaded[name], *args)
-            problem.args = tuple(args)
-            vars(problem).update(described["attributes"])
-            if "status" in described:
-                vars(problem)["response"] = SimpleNamespace(status_code=described["status"], headers={})
-            for slot, item in described.get("slots", {}).items():
-                setattr(problem, slot, item)
-            # Its text may need an attribute that has not come back.
-            if not str(problem) and isinstance(problem, UnicodeError):
-                members = {"__module__": "builtins", "__str__": BaseException.__str__}
-                kind = type(type(problem).__name__, (type(problem),), members)
-                return BaseException.__new__(kind, *args)
+            problem = _built(loaded[name], args, described)
+            # Its text may need a member that has not come back.
+            with contextlib.suppress(Exception):
+                if str(problem) or not described["text"]:
+                    return problem
+            problem = _built(_printable(loaded[name]), args, described)
+            vars(problem)["_text"] = described["text"]
             return problem
     return Exception(*args)

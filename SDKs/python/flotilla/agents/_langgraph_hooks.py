@@ -30,6 +30,7 @@ from langgraph.store.memory import InMemoryStore
 from .. import _attempts, _loop
 from .._execution import in_workflow, running
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
+from ._approvals import Requests, enclosing_requests
 from ._calls import refuse, refuse_in_step
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids
@@ -70,11 +71,26 @@ class Saver(InMemorySaver):
     def put(self, config: Any, checkpoint: Any, metadata: Any, new_versions: Any) -> Any:
         if in_workflow():
             note_checkpoint(config, metadata.get("source"))
+            if metadata.get("source") != "loop" and not config["configurable"].get("checkpoint_ns"):
+                # New input or a new state replaces the interrupted tasks.
+                _withdraw(config, *(each for each in _requests(config) if each in interrupted_tasks()))
         return super().put(config, checkpoint, metadata, new_versions) if _is_saved(config) else config
 
     def put_writes(self, config: Any, *args: Any, **kwargs: Any) -> None:
         if _is_saved(config):
             super().put_writes(config, *args, **kwargs)
+
+
+def _requests(config: Any) -> dict[str, Requests]:
+    """Returns the approvals of a thread's unfinished tasks."""
+    return local(("requests", str(config["configurable"].get("thread_id"))), dict)
+
+
+def _withdraw(config: Any, *tasks: str) -> None:
+    """A `ToolNode` does not cancel its other calls if one fails, interrupts or hands off."""
+    for task in tasks:
+        if requests := _requests(config).pop(task, None):
+            requests.withdraw()
 
 
 def _is_saved(config: Any) -> bool:
@@ -158,6 +174,8 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
         (failed_tasks().add if has_failed else failed_tasks().discard)(task.id)
         if isinstance(exception, GraphInterrupt):
             interrupt_ids().note(each.id for each in exception.args[0])
+        else:
+            _withdraw(task.config, task.id)
     _commit(self, task, exception)
 
 
@@ -177,13 +195,16 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
 
 @contextlib.contextmanager
 def _in_node(config: Any) -> Iterator[None]:
-    outer = running_node.get()
-    if in_workflow() and config and "configurable" in config and run_of(config):
+    outer, holders = running_node.get(), enclosing_requests.get()
+    if in_workflow() and config and "configurable" in config and (run := run_of(config)):
         running_node.set(config)
+        if (own := _requests(config).setdefault(run.task_id, Requests())) not in holders:
+            enclosing_requests.set((*holders, own))
     try:
         yield
     finally:
         running_node.set(outer)
+        enclosing_requests.set(holders)
 
 
 async def _invoke_node(self: RunnableSeq, input: Any, config: Any = None, **kwargs: Any) -> Any:

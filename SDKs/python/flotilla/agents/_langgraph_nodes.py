@@ -281,6 +281,9 @@ async def once(
         return result
 
     known, unrepeatable = node.calls.get(slot), "" if repeats_failure else name
+    if known and known.task.cancelled() and known.started and not known.started[0].done():
+        # A `def` tool outlasts its interruption, and its result counts.
+        await asyncio.wait(known.started[:1])
     if known and known.has_finished_unseen:
         known.task = known.started[0]
     elif known and known.task.cancelled() and not repeats_failure:

@@ -1,0 +1,86 @@
+"""The approvals and the tools that a node leaves behind."""
+
+import asyncio
+import threading
+
+import pytest
+from langchain_core.runnables import RunnableLambda
+from langgraph.graph import START, StateGraph
+from langgraph.prebuilt import ToolNode
+from langgraph.types import RetryPolicy
+
+import flotilla
+from flotilla.agents import ApprovalAnswer, approval
+from flotilla.langgraph import checkpointer, tool
+from shops import events_of, started
+from test_langgraph import THREAD, chat, confirm
+
+pytestmark = pytest.mark.flotilla
+
+
+@pytest.mark.parametrize("is_inline", [False, True])
+@pytest.mark.parametrize("end", ["fallback", "new input"])
+async def test_an_approval_is_withdrawn_when_the_graph_drops_its_call(end, is_inline):
+    @tool(needs_approval=not is_inline, inline=is_inline)
+    async def refund() -> None:
+        """Refunds."""
+        if is_inline:
+            await approval("refund")
+
+    @tool(inline=True)
+    async def other() -> None:
+        """Ends the node."""
+        await asyncio.sleep(1)
+        confirm() if end == "new input" else int("fails")
+
+    async def node(state):
+        if "script" in state:
+            message = await chat().bind_tools([refund, other]).ainvoke(state["script"])
+            await tools.ainvoke({"messages": [message]})
+        return {}
+
+    async def ask(script):
+        await graph.ainvoke({"script": script}, THREAD)
+        if end == "new input":
+            await graph.ainvoke({}, THREAD)
+        await flotilla.Signal("end").receive()
+
+    tools = ToolNode([refund, other]).with_fallbacks([RunnableLambda(lambda _: {})], exceptions_to_handle=(ValueError,))
+    graph = StateGraph(dict).add_node(node).add_edge(START, "node").compile(checkpointer())
+    async with started(ask, "refund other") as run:
+        async with asyncio.timeout(10):
+            (answer,) = await events_of(run, ApprovalAnswer, 1)
+        assert "withdrawn" in answer.reason
+        await run.signal("end", None)
+        await run.result(timeout=30)
+
+
+async def test_the_retry_of_a_node_that_has_timed_out_gets_the_result_of_its_plain_tool():
+    calls, attempts, may_end = [], set(), threading.Event()
+
+    @tool
+    def book() -> str:
+        """Books."""
+        calls.append("book")
+        may_end.wait(30)
+        return "booked"
+
+    @flotilla.step
+    async def release() -> None:
+        may_end.set()
+
+    async def node(_, runtime):
+        attempts.add(runtime.execution_info.node_attempt)
+        if len(attempts) > 2:
+            await release()
+        return {"result": await book.ainvoke({})}
+
+    @flotilla.workflow
+    async def trip() -> dict:
+        return await graph.ainvoke({})
+
+    retry = RetryPolicy(max_attempts=30, initial_interval=0.01, backoff_factor=1, jitter=False)
+    graph = StateGraph(dict).add_node(node, timeout=0.5, retry_policy=retry).add_edge(START, "node").compile()
+    async with asyncio.timeout(60), flotilla.Node([trip], memory=True) as host:
+        assert await (await host.start(trip)).result() == {"result": "booked"}
+    assert calls == ["book"]
