@@ -2,18 +2,19 @@
 
 import asyncio
 import threading
+import types
 
 import pytest
 from langchain_core.runnables import RunnableLambda
 from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import ToolNode
-from langgraph.types import RetryPolicy
+from langgraph.types import Command, RetryPolicy
 
 import flotilla
 from flotilla.agents import ApprovalAnswer, approval
 from flotilla.langgraph import checkpointer, tool
-from shops import events_of, started
-from test_langgraph import THREAD, chat, confirm
+from shops import events_of, result_of, started
+from test_langgraph import THREAD, chat, confirm, graph_with, output
 
 pytestmark = pytest.mark.flotilla
 
@@ -84,3 +85,68 @@ async def test_the_retry_of_a_node_that_has_timed_out_gets_the_result_of_its_pla
     async with asyncio.timeout(60), flotilla.Node([trip], memory=True) as host:
         assert await (await host.start(trip)).result() == {"result": "booked"}
     assert calls == ["book"]
+
+
+async def test_a_replaced_inline_tool_gives_up_the_contexts_lock():
+    @tool(inline=True)
+    async def wait() -> None:
+        """Waits."""
+        await flotilla.Signal("never").receive()
+
+    @tool
+    async def look() -> str:
+        """Looks."""
+        return "found"
+
+    async def ask(script):
+        context = types.SimpleNamespace(lock=asyncio.Lock())
+        await output(graph, context=context)(script)
+        return await output(graph, context=context)("look")
+
+    graph = graph_with(tool(confirm, inline=True), wait, look)
+    assert await result_of(ask, "confirm wait") == "Done: found"
+
+
+async def test_input_to_another_graph_on_the_same_thread_withdraws_nothing():
+    @tool(inline=True)
+    async def refund() -> str:
+        """Refunds."""
+        return (await approval("refund", timeout=5)).reason
+
+    @tool(inline=True)
+    async def other() -> None:
+        """Interrupts."""
+        await asyncio.sleep(1)
+        confirm()
+
+    async def ask(script):
+        await output(graph)(script)
+        await output(graph_with(refund))("hi")
+        return (await graph.ainvoke(Command(resume="yes"), THREAD))["messages"][-1].content
+
+    graph = graph_with(refund, other)
+    assert "not approved in time" in await result_of(ask, "refund other")
+
+
+async def test_the_retry_of_a_node_interrupts_a_stalled_tool_in_a_chain():
+    calls = []
+
+    @tool
+    async def book() -> str:
+        """Books."""
+        calls.append("book")
+        if len(calls) == 1:
+            await asyncio.Event().wait()
+        return "booked"
+
+    async def node(_):
+        return {"result": await book.with_retry().ainvoke({})}
+
+    @flotilla.workflow
+    async def trip() -> dict:
+        return await graph.ainvoke({})
+
+    retry = RetryPolicy(max_attempts=20, initial_interval=0.01, backoff_factor=1, jitter=False)
+    graph = StateGraph(dict).add_node(node, timeout=1, retry_policy=retry).add_edge(START, "node").compile()
+    async with asyncio.timeout(60), flotilla.Node([trip], memory=True) as host:
+        assert await (await host.start(trip)).result() == {"result": "booked"}

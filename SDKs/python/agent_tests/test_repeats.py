@@ -352,6 +352,8 @@ async def test_a_timeout_arrives_after_a_plain_tool_has_ended(name, monkeypatch)
     def book() -> None:
         """Books."""
         has_begun.set()
+        while not flotilla.current_step().is_cancelled:
+            may_end.wait(0.01)
         # A step that does not wait for this thread lets the workflow continue at once.
         may_end.wait(1)
         order.append("book")
@@ -390,3 +392,14 @@ async def test_a_turn_does_not_erase_one_that_has_ended_since_it_read_the_transc
 
     with pytest.raises(flotilla.RunFailed, match="since this task read it"):
         await result_of(lambda _: asyncio.gather(turn(1), turn(2)))
+
+
+async def test_a_summary_may_follow_an_update_in_a_helper_task():
+    transcript = flotilla.Transcript("messages", str)
+
+    async def ask(_):
+        await flotilla.shield(update_transcript(transcript, [*await transcript.read(), "one", "two"]))
+        await update_transcript(transcript, ["summary"])
+        return await transcript.read()
+
+    assert await result_of(ask) == ["summary"]

@@ -6,6 +6,7 @@ import dataclasses
 import datetime
 import decimal
 import sys
+import zoneinfo
 
 import agents
 import httpx
@@ -363,3 +364,17 @@ async def test_a_result_whose_json_masks_a_secret_does_not_come_back_with_the_ma
 
     agent = runners.shop(tools=[openai_agents.tool(login)])
     assert await result_of(ask, "login") == "str"
+
+
+@pytest.mark.parametrize(
+    "result", [{"tags": {"a", "b"}}, Invoice(due=datetime.datetime(2027, 1, 2, tzinfo=zoneinfo.ZoneInfo("Asia/Tokyo")))]
+)
+async def test_a_result_whose_text_a_replay_would_change_becomes_that_text(result):
+    def find() -> type(result):
+        return result
+
+    async def ask(script):
+        return (await openai_agents.run(agent, script)).new_items[1].output == str(result)
+
+    agent = runners.shop(tools=[openai_agents.tool(find)])
+    assert await result_of(ask, "find")

@@ -126,6 +126,7 @@ async def test_langchain_retries_a_response_that_fails_after_its_headers(server,
 
 def test_a_gateways_error_in_a_successful_response_goes_by_its_code():
     assert [is_transient(ValueError({"code": code})) for code in (400, 429, 502, "503")] == [False, True, True, True]
+    assert is_transient(ValueError("502: Bad gateway"))
 
 
 async def test_any_model_that_knows_finish_reasons_must_send_one():

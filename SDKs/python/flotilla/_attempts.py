@@ -202,8 +202,6 @@ class Attempt(Work):
                 log.exception("retry_after of step %s has failed, so the usual backoff applies", self.invocation.name)
 
     def abort(self, may_abandon: bool) -> None:
-        if self.is_blocking and not may_abandon:
-            return
         # The flag precedes the look at the doubt, which the attempt's thread may end at any time.
         was_aborted, self.is_aborted = self.is_aborted, True
         if self._task is None and self._needs_table():
@@ -213,7 +211,8 @@ class Attempt(Work):
             self.unstopped, self._threads_deadline = [], self.host.loop.time() + _THREAD_SECONDS
         if may_abandon:
             self._threads_deadline = 0.0
-        super().abort(may_abandon)
+        if may_abandon or not self.is_blocking:
+            super().abort(may_abandon)
         if not was_aborted and (on_abort := self.on_abort):
             on_abort()
 

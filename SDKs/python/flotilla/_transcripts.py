@@ -2,6 +2,7 @@
 
 import asyncio
 import weakref
+from contextvars import ContextVar
 from types import GenericAlias
 from typing import Generic
 
@@ -13,6 +14,8 @@ from ._execution import required
 from ._typing import JSON, TypeForm, Value
 
 _read_lengths = weakref.WeakKeyDictionary[object, dict[str, int]]()
+#: Those of the running task and of the tasks that it works for.
+_inherited_lengths: ContextVar[tuple[dict[str, int], ...]] = ContextVar("flotilla.read_lengths", default=())
 
 
 def read_lengths() -> dict[str, int]:
@@ -54,7 +57,9 @@ class Transcript(Generic[Value]):
             self._codec.decode, payload, f"transcript '{self.name}'", marked=None if marked is payload else marked
         )
         execution.compare("transcript", self.name, payload, items)
-        read_lengths()[self.name] = len(items)
+        (lengths := read_lengths())[self.name] = len(items)
+        if not any(each is lengths for each in _inherited_lengths.get()):
+            _inherited_lengths.set((*_inherited_lengths.get(), lengths))
         return _field_sets.restored(items, sent)
 
     async def clear(self) -> None:
@@ -62,7 +67,7 @@ class Transcript(Generic[Value]):
         await self._call("clear")
 
     async def _call(self, action: str, payload: bytes = b"") -> bytes:
-        execution = required("a transcript")
-        read_lengths().pop(self.name, None)
+        for lengths in _inherited_lengths.get() if action != "read" else ():
+            lengths.pop(self.name, None)
         # A cancellation between `clear` and `append` would lose the items.
-        return await execution.ask(frames.TRANSCRIPT, self.name, options(action=action), payload)
+        return await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)

@@ -6,6 +6,7 @@ import copy
 import dataclasses
 import functools
 import json
+import re
 import typing
 from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
@@ -37,6 +38,7 @@ from openai.types import responses
 from pydantic import TypeAdapter
 from pydantic_core import to_jsonable_python
 
+from ._differences import walk
 from ._encoding import Duration
 from ._error_classes import causes
 from ._execution import in_workflow
@@ -69,6 +71,10 @@ from .errors import FlotillaError, WorkflowCodeError
 __all__ = ["mcp_server", "model", "run", "session", "tool"]
 
 _USAGE = TypeAdapter(Usage)
+#: pydantic restores this zone as a class of its own.
+_UTC = re.compile(r"TzInfo\((0|UTC)\)|datetime\.timezone\.utc")
+#: A longer result is not recorded a second time with its classes.
+_TEXT_WITH_CLASSES_MAX = 100_000
 _LOCAL_TOOLS = (agents.ComputerTool, agents.CustomTool, agents.ApplyPatchTool, agents.LocalShellTool)
 
 
@@ -434,7 +440,10 @@ FuncSchema.to_call_args = _to_completed_call_args  # type: ignore[method-assign]
 
 
 def _is_same(back: object, result: object) -> bool:
-    return type(back) is type(result) and (back == result) is True
+    """Whether a replay restores a result and its text. The order of a set differs between processes."""
+    texts = {_UTC.sub("UTC", str(each)) for each in (back, result)}
+    has_set = any(isinstance(part, set | frozenset) and len(part) > 1 for _, part in walk(result))
+    return type(back) is type(result) and (back == result) is True and len(texts) == 1 and not has_set
 
 
 class _Invoker(_FailureHandlingFunctionToolInvoker):
@@ -531,10 +540,11 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
                 return {"output": plain}
             if _is_same(self._result.validate_python(plain), result):
                 return {"output": plain, "isTyped": True}
+        text = str(result)
         with contextlib.suppress(Exception):
-            if _is_same(from_classes(described := with_classes(result)), result):
-                return {"output": str(result), "withClasses": described}
-        return {"output": str(result)}
+            if len(text) <= _TEXT_WITH_CLASSES_MAX and _is_same(from_classes(plain := with_classes(result)), result):
+                return {"output": text, "withClasses": plain}
+        return {"output": text}
 
 
 # Sessions

@@ -1,7 +1,8 @@
 """Approvals of tool calls. Each is an awakeable, whose token a checkpoint keeps under a plain ID."""
 
 import asyncio
-from collections.abc import Coroutine
+import contextlib
+from collections.abc import Coroutine, Iterator
 from contextvars import ContextVar
 from typing import Any, overload
 
@@ -22,16 +23,16 @@ _DENIED = "The tool call was denied."
 
 
 class Requests:
-    """The open approvals of code that a framework may leave running, although it has dropped the result."""
+    """The open approvals and held locks of code that a framework may drop and leave running."""
 
     def __init__(self) -> None:
         self.tasks: list[asyncio.Task[Any]] = []
         self.is_withdrawn = False
 
     def withdraw(self) -> None:
-        """Cancels the tasks that wait for an answer, and those that will ask."""
+        """Cancels the tasks that have one, and those that will."""
         self.is_withdrawn = True
-        for task in self.tasks:
+        for task in dict.fromkeys(self.tasks):
             task.cancel()
 
 
@@ -70,17 +71,24 @@ async def _decided(call: ToolCall, wanted: str, timeout: float | None, context: 
         return await _ask(call.name, call.arguments, call.call_id, timeout) if decision == "ask" else None
 
 
-async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
+@contextlib.contextmanager
+def withdrawable() -> Iterator[None]:
+    """Cancels the block if an enclosing node ends without it."""
     holders, task = enclosing_requests.get(), required("an approval").branch()
     if any(each.is_withdrawn for each in holders):
         raise asyncio.CancelledError
     for each in holders:
         each.tasks.append(task)
     try:
-        return await _request(name, arguments, call_id, timeout)
+        yield
     finally:
         for each in holders:
             each.tasks.remove(task)
+
+
+async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
+    with withdrawable():
+        return await _request(name, arguments, call_id, timeout)
 
 
 async def _request(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:

@@ -16,6 +16,7 @@ from .._execution import required
 from .._steps import Retry, Step, step
 from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, WrongState
 from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool, unrepeated
+from ._approvals import withdrawable
 from ._context import Changes, lock_holders, lock_of, lost, watching_captures
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
@@ -251,9 +252,11 @@ async def call_tool(
             async with lock or contextlib.nullcontext():
                 if has_to_wait:
                     proceed()
+                if options.inline and lock is not None:
+                    lock_holders.set((*lock_holders.get(), lock))
+                    with withdrawable():
+                        return await announced()
                 if options.inline:
-                    if lock is not None:
-                        lock_holders.set((*lock_holders.get(), lock))
                     return await announced()
                 with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
                     return await record(f"tool:{call.name}", announced, options, identity, context)

@@ -30,8 +30,8 @@ from ._untyped import from_classes, with_classes
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
 #: The inline tools around the running code that hold a context's lock. Their delegates share another one.
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
-#: The names of such classes in asyncio, threading and anyio.
-_LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore", "Condition"})
+_LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore"})
+_LOCK_PACKAGES = frozenset({"asyncio", "anyio", "threading", "_thread"})
 
 
 def _members(context: Any) -> dict[Any, Any]:
@@ -51,7 +51,11 @@ def lock_of(context: Any, call: object, use: str = "step") -> asyncio.Lock | Non
     Those are all calls if the context has a lock. Otherwise they are equal calls, which a tool may check for.
     An inline tool uses the object itself, and so passes no `call`.
     """
-    has_lock = any(kind.__name__ in _LOCKS for each in _attributes(context).values() for kind in type(each).__mro__)
+    has_lock = any(
+        kind.__name__ in _LOCKS and kind.__module__.partition(".")[0] in _LOCK_PACKAGES
+        for each in _attributes(context).values()
+        for kind in type(each).__mro__
+    )
     if context is None or (call is None and not has_lock):
         return None
     key = "context lock", use, id(context), lock_holders.get(), None if has_lock else call

@@ -13,6 +13,7 @@ from typing import Any
 from pydantic_core import PydanticCustomError, ValidationError
 
 from .._error_classes import error
+from ._events import well_formed
 
 _MEMBER_MAX = 4_000
 _TEXT_MAX = 1_000
@@ -55,7 +56,7 @@ def _describe(problem: Exception) -> dict[str, Any]:
     described = {
         "classes": [_name(kind) for kind in type(problem).__mro__ if issubclass(kind, Exception)],
         "args": _small(problem.args, [str(problem)[:_MEMBER_MAX]]),
-        "text": str(problem)[:_TEXT_MAX],
+        "text": well_formed(str(problem)[:_TEXT_MAX]),
         "attributes": {name: _small(item) for name, item in vars(problem).items() if not name.startswith("__")},
     }
     # Retry policies and handlers read the status of an HTTP client's error.

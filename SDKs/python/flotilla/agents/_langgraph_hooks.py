@@ -73,7 +73,8 @@ class Saver(InMemorySaver):
             note_checkpoint(config, metadata.get("source"))
             if metadata.get("source") != "loop" and not config["configurable"].get("checkpoint_ns"):
                 # New input or a new state replaces the interrupted tasks.
-                _withdraw(config, *(each for each in _requests(config) if each in interrupted_tasks()))
+                requests = _requests(config, self)
+                _withdraw(requests, *(each for each in requests if each in interrupted_tasks()))
         return super().put(config, checkpoint, metadata, new_versions) if _is_saved(config) else config
 
     def put_writes(self, config: Any, *args: Any, **kwargs: Any) -> None:
@@ -81,15 +82,16 @@ class Saver(InMemorySaver):
             super().put_writes(config, *args, **kwargs)
 
 
-def _requests(config: Any) -> dict[str, Requests]:
+def _requests(config: Any, saver: object = None) -> dict[str, Requests]:
     """Returns the approvals of a thread's unfinished tasks."""
-    return local(("requests", str(config["configurable"].get("thread_id"))), dict)
+    key = getattr(saver or config["configurable"].get("__pregel_checkpointer"), "_key", None)
+    return local(("requests", key, str(config["configurable"].get("thread_id"))), dict)
 
 
-def _withdraw(config: Any, *tasks: str) -> None:
+def _withdraw(by_task: dict[str, Requests], *tasks: str) -> None:
     """A `ToolNode` does not cancel its other calls if one fails, interrupts or hands off."""
     for task in tasks:
-        if requests := _requests(config).pop(task, None):
+        if requests := by_task.pop(task, None):
             requests.withdraw()
 
 
@@ -175,7 +177,7 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
         if isinstance(exception, GraphInterrupt):
             interrupt_ids().note(each.id for each in exception.args[0])
         else:
-            _withdraw(task.config, task.id)
+            _withdraw(_requests(task.config), task.id)
     _commit(self, task, exception)
 
 

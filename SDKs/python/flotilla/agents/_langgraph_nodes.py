@@ -283,6 +283,8 @@ async def once(
     known, unrepeatable = node.calls.get(slot), "" if repeats_failure else name
     if known and known.task.cancelled() and known.started and not known.started[0].done():
         # A `def` tool outlasts its interruption, and its result counts.
+        if not known.started[0].cancelling():
+            known.started[0].cancel()
         await asyncio.wait(known.started[:1])
     if known and known.has_finished_unseen:
         known.task = known.started[0]

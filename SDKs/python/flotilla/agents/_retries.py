@@ -17,6 +17,7 @@ _MISTAKES = (TypeError, ValueError, LookupError, AttributeError, NameError, Impo
 _FINAL = ("LengthFinishReasonError", "ContentFilterFinishReasonError")
 #: Frameworks keep only the text of an error that a server reports after the status 200.
 _SERVER_FAILURE = re.compile(
+    r"^(408|429|5\d\d):|"
     r"""\b(server_error|server_is_overloaded|rate_limit_exceeded)\b|\bcode['"]?[=:] ?['"]?(408|429|5\d\d)\b"""
 )
 _DELAY_SECONDS_MAX = 3_600.0
