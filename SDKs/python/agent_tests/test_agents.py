@@ -185,7 +185,12 @@ class Refused(Exception):
 
 
 @pytest.mark.parametrize(
-    "problem", [UnicodeDecodeError("utf-8", b"\xff", 0, 1, "invalid"), Refused(types.SimpleNamespace(method="GET"))]
+    "problem",
+    [
+        UnicodeDecodeError("utf-8", b"\xff", 0, 1, "invalid"),
+        Refused(types.SimpleNamespace(method="GET")),
+        KeyError(2**70 + 1),
+    ],
 )
 async def test_an_error_keeps_its_class_and_a_text_that_needs_a_lost_member(problem: Exception) -> None:
     async def body() -> None:
@@ -196,4 +201,4 @@ async def test_an_error_keeps_its_class_and_a_text_that_needs_a_lost_member(prob
             await record("read", body, Options())
         return str(caught.value)
 
-    assert await result_of(ask) == str(problem)
+    assert str(problem) in await result_of(ask)

@@ -3,11 +3,12 @@
 import asyncio
 import threading
 import types
+from typing import Annotated
 
 import pytest
 from langchain_core.runnables import RunnableLambda
 from langgraph.graph import START, StateGraph
-from langgraph.prebuilt import ToolNode
+from langgraph.prebuilt import InjectedState, ToolNode
 from langgraph.types import Command, RetryPolicy
 
 import flotilla
@@ -150,3 +151,45 @@ async def test_the_retry_of_a_node_interrupts_a_stalled_tool_in_a_chain():
     graph = StateGraph(dict).add_node(node, timeout=1, retry_policy=retry).add_edge(START, "node").compile()
     async with asyncio.timeout(60), flotilla.Node([trip], memory=True) as host:
         assert await (await host.start(trip)).result() == {"result": "booked"}
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_the_interrupt_of_a_delegate_in_a_plain_tool_is_refused(is_async):
+    def blocking() -> None:
+        """Delegates."""
+        delegate.invoke({})
+
+    async def waiting() -> None:
+        """Delegates."""
+        await delegate.ainvoke({})
+
+    delegate = StateGraph(dict).add_node("ask", lambda _: confirm()).add_edge(START, "ask").compile()
+    with pytest.raises(flotilla.RunFailed, match="inline=True"):
+        await result_of(output(graph_with(tool(blocking), tool(waiting))), "waiting" if is_async else "blocking")
+
+
+async def test_a_thread_without_a_checkpoint_cannot_be_resumed():
+    with pytest.raises(flotilla.RunFailed, match="continue_as_new"):
+        await result_of(lambda _: graph_with(tool(confirm, inline=True)).ainvoke(Command(resume="yes"), THREAD))
+
+
+@pytest.mark.parametrize("part", ["message", "object"])
+async def test_a_tool_cannot_change_a_shared_part_of_the_state(part):
+    class Cart:
+        def __init__(self):
+            self.items = []
+
+    @tool
+    def edit(state: Annotated[dict, InjectedState]) -> None:
+        """Edits."""
+        if part == "message":
+            state["messages"][0].content = "removed"
+        else:
+            state["cart"].items.append("tea")
+
+    async def ask(script):
+        state = {"messages": [await chat().bind_tools([edit]).ainvoke(script)], "cart": Cart()}
+        await StateGraph(dict).add_node(ToolNode([edit])).add_edge(START, "tools").compile().ainvoke(state)
+
+    with pytest.raises(flotilla.RunFailed, match="in place"):
+        await result_of(ask, "edit")

@@ -1,6 +1,7 @@
 """The features of the OpenAI Agents SDK in a workflow."""
 
 import sys
+import types
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ import mcp_shop
 from flotilla.agents import ApprovalRequest, answer
 from flotilla.openai_agents import mcp_server, model, run, session, tool
 from model_server import ModelServer
-from shops import events_of, refusal_of, result_of, started
+from shops import events_of, refusal_of, replayed_in_reverse, result_of, started
 
 pytestmark = pytest.mark.flotilla
 agents.set_default_openai_api("chat_completions")
@@ -171,3 +172,24 @@ async def test_a_lost_at_most_once_mcp_server_ends_the_agent(server: ModelServer
         with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
             await result_of(output(shop(mcp_servers=[mcp_server(mcp, at_most_once=True)])), "stock;stock")
     assert len(server.requests) == 1
+
+
+async def test_each_mcp_server_gets_its_own_tool_list_in_a_replay() -> None:
+    def declare(name: str) -> Any:
+        async def list_tools() -> Any:
+            return [{"name": name, "inputSchema": {}}]
+
+        return mcp_server(types.SimpleNamespace(name=name, list_tools=list_tools, call_tool=None))
+
+    async def ask(name: str) -> str:
+        return (await servers[name].list_tools())[0].name
+
+    servers = {name: declare(name) for name in ("billing", "docs")}
+    assert await replayed_in_reverse(ask, *servers) == {"billing": "billing", "docs": "docs"}
+
+
+async def test_a_tools_retry_leaves_invalid_arguments_to_the_model() -> None:
+    @tool(retry=flotilla.Retry(None))
+    def lookup(number: int) -> None: ...
+
+    assert "error" in await result_of(output(shop(tools=[lookup])), "lookup")

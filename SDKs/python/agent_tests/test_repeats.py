@@ -382,16 +382,21 @@ async def test_a_timeout_arrives_after_a_plain_tool_has_ended(name, monkeypatch)
     assert order == ["book", "undo"]
 
 
-async def test_a_turn_does_not_erase_one_that_has_ended_since_it_read_the_transcript():
+@pytest.mark.parametrize("window", [1, 10])
+async def test_a_turn_does_not_erase_one_that_has_ended_since_it_read_the_transcript(window):
     transcript = flotilla.Transcript("messages", str)
 
     async def turn(seconds):
         items = await transcript.read()
         await asyncio.sleep(seconds)
-        await update_transcript(transcript, [*items, f"turn {seconds}"])
+        await update_transcript(transcript, [*items, f"turn {seconds}"][-window:])
+
+    async def ask(_):
+        await turn(0)
+        await asyncio.gather(turn(1), turn(2))
 
     with pytest.raises(flotilla.RunFailed, match="since this task read it"):
-        await result_of(lambda _: asyncio.gather(turn(1), turn(2)))
+        await result_of(ask)
 
 
 async def test_a_summary_may_follow_an_update_in_a_helper_task():

@@ -13,14 +13,14 @@ from ._encoding import options
 from ._execution import required
 from ._typing import JSON, TypeForm, Value
 
-_read_lengths = weakref.WeakKeyDictionary[object, dict[str, int]]()
+_last_reads = weakref.WeakKeyDictionary[object, dict[str, int]]()
 #: Those of the running task and of the tasks that it works for.
-_inherited_lengths: ContextVar[tuple[dict[str, int], ...]] = ContextVar("flotilla.read_lengths", default=())
+_inherited_reads: ContextVar[tuple[dict[str, int], ...]] = ContextVar("flotilla.last_reads", default=())
 
 
-def read_lengths() -> dict[str, int]:
-    """Returns the lengths of the transcripts that the running task has read, and has not changed since."""
-    return _read_lengths.setdefault(task, {}) if (task := asyncio.current_task()) else {}
+def last_reads() -> dict[str, int]:
+    """Returns a hash of each transcript that the running task has read, and has not changed since."""
+    return _last_reads.setdefault(task, {}) if (task := asyncio.current_task()) else {}
 
 
 class Transcript(Generic[Value]):
@@ -57,9 +57,9 @@ class Transcript(Generic[Value]):
             self._codec.decode, payload, f"transcript '{self.name}'", marked=None if marked is payload else marked
         )
         execution.compare("transcript", self.name, payload, items)
-        (lengths := read_lengths())[self.name] = len(items)
-        if not any(each is lengths for each in _inherited_lengths.get()):
-            _inherited_lengths.set((*_inherited_lengths.get(), lengths))
+        (reads := last_reads())[self.name] = hash(bytes(sent))
+        if not any(each is reads for each in _inherited_reads.get()):
+            _inherited_reads.set((*_inherited_reads.get(), reads))
         return _field_sets.restored(items, sent)
 
     async def clear(self) -> None:
@@ -67,7 +67,7 @@ class Transcript(Generic[Value]):
         await self._call("clear")
 
     async def _call(self, action: str, payload: bytes = b"") -> bytes:
-        for lengths in _inherited_lengths.get() if action != "read" else ():
-            lengths.pop(self.name, None)
+        for reads in _inherited_reads.get() if action != "read" else ():
+            reads.pop(self.name, None)
         # A cancellation between `clear` and `append` would lose the items.
         return await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)

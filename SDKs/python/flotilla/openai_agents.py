@@ -439,6 +439,16 @@ def _to_completed_call_args(self: FuncSchema, data: Any) -> Any:
 FuncSchema.to_call_args = _to_completed_call_args  # type: ignore[method-assign]
 
 
+def _unless_invalid(retry: Retry) -> Callable[[BaseException], bool]:
+    """Only the model can correct its arguments."""
+
+    def may_retry(error: BaseException) -> bool:
+        is_invalid = isinstance(error, agents.ModelBehaviorError) and error.message.startswith("Invalid JSON input")
+        return not is_invalid and (retry.retry_if is None or retry.retry_if(error))
+
+    return may_retry
+
+
 def _is_same(back: object, result: object) -> bool:
     """Whether a replay restores a result and its text. The order of a set differs between processes."""
     texts = {_UTC.sub("UTC", str(each)) for each in (back, result)}
@@ -450,6 +460,8 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
     """Puts the step inside the tool's error handler, so that a retry sees the errors that become text."""
 
     def __init__(self, inner: FunctionTool, options: Options) -> None:
+        if (retry := options.retry) is not None:
+            options = dataclasses.replace(options, retry=dataclasses.replace(retry, retry_if=_unless_invalid(retry)))
         self._inner, self._options = inner, options
         self._closure = getattr(inner, "__wrapped__", None) if in_workflow() else None
         self._invoke_tool_impl = getattr(inner.on_invoke_tool, "_invoke_tool_impl", inner.on_invoke_tool)

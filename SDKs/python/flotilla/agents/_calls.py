@@ -81,6 +81,11 @@ def refuse_in_step(what: str) -> None:
         raise problem
 
 
+def is_in_agent_step() -> bool:
+    """Whether this is the step of a tool or a model."""
+    return _refusals.get(None) is not None and _attempts.current.get() is not None
+
+
 def check_plain_call(name: str, options: Options) -> None:
     """Precedes a tool's call outside a workflow."""
     if options.at_most_once and (attempt := _attempts.current.get()) and not attempt.invocation.at_most_once:

@@ -34,7 +34,8 @@ _LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore"})
 _LOCK_PACKAGES = frozenset({"asyncio", "anyio", "threading", "_thread"})
 
 
-def _members(context: Any) -> dict[Any, Any]:
+def public_members(context: Any) -> dict[Any, Any]:
+    """Returns the items or the attributes that a change can be recorded for."""
     if isinstance(context, list | set | dict):
         return dict(context) if isinstance(context, dict) else {"items": context}
     return {name: item for name, item in attributes_of(context).items() if not name.startswith("_")}
@@ -42,7 +43,7 @@ def _members(context: Any) -> dict[Any, Any]:
 
 def _attributes(context: Any) -> dict[Any, Any]:
     """Returns the private members too."""
-    return _members(context) | attributes_of(context)
+    return public_members(context) | attributes_of(context)
 
 
 def lock_of(context: Any, call: object, use: str = "step") -> asyncio.Lock | None:
@@ -74,13 +75,13 @@ def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
 def _shared_data(context: Any, names: list[str]) -> dict[str, bytes]:
     """Returns the JSON of the private members, and of the public data in members that are shared."""
     data: dict[str, bytes] = {}
-    copies = {id(item) for name, item in _members(context).items() if name in names}
+    copies = {id(item) for name, item in public_members(context).items() if name in names}
     for name, item in _attributes(context).items():
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
             if id(item) not in copies:
                 data |= encoded_members({name: item}) or encoded_members(
-                    {f"{name}.{k}": v for k, v in _members(item).items()}
+                    {f"{name}.{k}": v for k, v in public_members(item).items()}
                 )
     return data
 
@@ -109,7 +110,7 @@ def _set_fields(context: object) -> set[str]:
 
 def _copy(context: Any, names: list[str]) -> Any:
     """Copies a context and the named members. A context that is itself a client is shared."""
-    members = _members(context)
+    members = public_members(context)
     if isinstance(context, list | set):
         return copied(context, {}) if names else context
     if hasattr(context, "__del__") or not (names or isinstance(context, dict)):
@@ -152,20 +153,20 @@ class Changes:
     """One call's view of the public members of a context that have JSON. Others, such as clients, are shared."""
 
     def __init__(self, context: Any) -> None:
-        self._context, self._names = context, list(encoded_members(_members(context)))
+        self._context, self._names = context, list(encoded_members(public_members(context)))
         self._base, self._aliases = _copy(context, self._names), self._aliases_of(context)
         # The entry keeps the context alive, so that its ID stays unique.
         self._versions = local(("context", id(context)), lambda: (context, collections.Counter[str]()))[1]
         self._base_versions = self._versions.copy()
 
     def _aliases_of(self, context: object) -> Aliases:
-        members = _members(context)
+        members = public_members(context)
         return Aliases({name: members.get(name) for name in self._names})
 
     def begin(self) -> Callable[[], dict[str, Any]]:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         own_context.set(own := _copy(self._base, self._names))
-        given, aliases = _members(own), self._aliases_of(own)
+        given, aliases = public_members(own), self._aliases_of(own)
         before, attributes = encoded_members(given), _attributes(own) | aliases.private_members()
         shared, were_set = _shared_data(own, self._names), set(_set_fields(own))
 
@@ -188,7 +189,7 @@ class Changes:
             )
 
         def recorded() -> dict[str, Any]:
-            after = encoded_members(members := _members(own))
+            after = encoded_members(members := public_members(own))
             private = (_attributes(own) | aliases.private_members()).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.
             for name in encoded_members({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
@@ -224,7 +225,7 @@ class Changes:
         """Merges recorded changes into the workflow's object."""
         if not changes:
             return
-        base, current, plans = _members(self._base), _members(self._context), {}
+        base, current, plans = public_members(self._base), public_members(self._context), {}
         originals = self._aliases_of(self._base)
         for name, change in changes.items():
             if change["version"] != self._base_versions[name]:
@@ -249,11 +250,11 @@ class Changes:
 
 def unchangeable(value: Any, name: str, remedy: str) -> tuple[Any, Callable[[], None]]:
     """In a step: returns a copy whose changes are not recorded, and a function that refuses them."""
-    before = encoded_members(_members(value))
+    before = encoded_members(public_members(value))
     own = _copy(value, list(before))
 
     def check() -> None:
-        after = before if own is value else encoded_members(_members(own))
+        after = before if own is value else encoded_members(public_members(own))
         for member in before | after:
             if before.get(member) != after.get(member):
                 raise WrongState(f"a step has changed {member!r} of {name}, which a replay would lack; {remedy}")

@@ -13,7 +13,7 @@ from typing import Any
 from pydantic_core import PydanticCustomError, ValidationError
 
 from .._error_classes import error
-from ._events import well_formed
+from ._events import has_large_number, well_formed
 
 _MEMBER_MAX = 4_000
 _TEXT_MAX = 1_000
@@ -44,8 +44,10 @@ def _name(kind: type) -> str:
 
 def _small(value: object, default: object = None) -> Any:
     with contextlib.suppress(TypeError, ValueError):
-        if len(text := json.dumps(value, allow_nan=False)) <= _MEMBER_MAX:
-            return json.loads(text)
+        if len(text := json.dumps(value, allow_nan=False)) <= _MEMBER_MAX and not has_large_number(
+            plain := json.loads(text)
+        ):
+            return well_formed(plain)
     return value[:_MEMBER_MAX] if isinstance(value, str) else default
 
 

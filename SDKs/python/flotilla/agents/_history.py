@@ -4,7 +4,7 @@ import json
 from typing import Any, TypeVar
 
 from .._execution import required
-from .._transcripts import Transcript, read_lengths
+from .._transcripts import Transcript, last_reads
 from ..errors import WrongState
 from ._events import has_large_number
 
@@ -23,10 +23,10 @@ def _recordable(plain: Any) -> Any:
 async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
     """Sets a transcript's items. It only appends, unless earlier items have changed."""
     required("a transcript")
-    length = read_lengths().get(transcript.name)
+    seen = last_reads().get(transcript.name)
     before = await transcript.read()
     if (kept := items[: len(before)]) != before and _recordable(kept) != before:
-        if length not in (None, len(before)):
+        if seen not in (None, last_reads().get(transcript.name)):
             raise WrongState(
                 f"transcript '{transcript.name}' has changed since this task read it, and an update would erase that; "
                 "hold an asyncio.Lock from the read to the update"

@@ -23,15 +23,16 @@ from langgraph._internal._runnable import RunnableSeq
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
 from langgraph.pregel import Pregel, _retry
-from langgraph.pregel._loop import AsyncPregelLoop
+from langgraph.pregel._loop import AsyncPregelLoop, PregelLoop
 from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
 
 from .. import _attempts, _loop
 from .._execution import in_workflow, running
+from ..errors import WrongState
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
 from ._approvals import Requests, enclosing_requests
-from ._calls import refuse, refuse_in_step
+from ._calls import is_in_agent_step, refuse, refuse_in_step
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids
 from ._langgraph_nodes import has_idle_timeout
@@ -181,6 +182,22 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
     _commit(self, task, exception)
 
 
+def _check_resumable(saver: Any, config: Any) -> None:
+    """LangGraph would start the graph with an empty state."""
+    if saver.get_tuple(config) is None:
+        raise WrongState("this thread has no interrupt to resume; answer an interrupt before continue_as_new")
+
+
+_leave_loop = PregelLoop._suppress_interrupt
+
+
+def _leave_loop_checked(self: PregelLoop, kind: Any, problem: BaseException | None, traceback: Any) -> bool | None:
+    """In a tool's step, a delegate has no parent to interrupt, and would return as if it had finished."""
+    if isinstance(problem, GraphInterrupt) and self.checkpointer is None and is_in_agent_step():
+        refuse_in_step("a delegate cannot interrupt")
+    return _leave_loop(self, kind, problem, traceback)
+
+
 async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
     if in_workflow() and not isinstance(self.checkpointer, Saver | None):
         refuse("a replay would find the state of this graph's checkpointer; use flotilla.langgraph.checkpointer()")
@@ -188,6 +205,8 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
         refuse("a replay would skip the nodes that this graph has cached; compile it without a cache")
     if in_workflow() and isinstance(answers := getattr(self.input, "resume", None), dict):
         interrupt_ids().check(answers)
+    if in_workflow() and self.checkpointer and not self.is_nested and getattr(self.input, "resume", None) is not None:
+        _check_resumable(self.checkpointer, self.checkpoint_config)
     if in_workflow():
         await record_seed()
         # A workflow closes an abandoned stream only at its end, which is too late to save the thread.
@@ -332,6 +351,7 @@ def install() -> None:
             names.update({name: item for name, item in replacements.items() if name in names})
     AsyncPregelLoop.__aenter__ = _enter_checked  # type: ignore[method-assign, assignment]
     AsyncPregelLoop.tick = _tick_checked  # type: ignore[method-assign, assignment]
+    PregelLoop._suppress_interrupt = _leave_loop_checked  # type: ignore[method-assign, assignment]
     RunnableSeq.ainvoke, RunnableSeq.astream = _invoke_node, _stream_node  # type: ignore[method-assign]
     PregelRunner.commit = _commit_noted  # type: ignore[method-assign]
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]

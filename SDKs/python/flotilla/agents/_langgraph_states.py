@@ -7,7 +7,7 @@ from langgraph.types import Command
 
 from ..errors import WrongState
 from ._aliases import copied, parts_of
-from ._context import encoded_members
+from ._context import encoded_members, public_members
 
 
 class StateCopies:
@@ -46,4 +46,12 @@ def _is_conversation(value: object) -> bool:
 
 def _content(state: Any) -> dict[str, bytes]:
     parts = {"": state} if isinstance(state, list | set) else parts_of(state) or {}
-    return encoded_members({name: len(item) if _is_conversation(item) else item for name, item in parts.items()})
+    content = encoded_members({name: _texts(item) if _is_conversation(item) else item for name, item in parts.items()})
+    # An object without JSON is shared, and only its own data show a change.
+    shared = {name: public_members(item) for name, item in parts.items() if name not in content}
+    return content | {name: repr(encoded_members(members)).encode() for name, members in shared.items()}
+
+
+def _texts(messages: Any) -> int:
+    """Stands for a conversation within this process."""
+    return hash(tuple(str(getattr(each, "content", None)) for each in messages))
