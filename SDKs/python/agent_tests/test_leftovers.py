@@ -57,6 +57,17 @@ async def test_an_approval_is_withdrawn_when_the_graph_drops_its_call(end, is_in
         await run.result(timeout=30)
 
 
+async def result_with_retries(node, timeout):
+    @flotilla.workflow
+    async def trip() -> dict:
+        return await graph.ainvoke({})
+
+    retry = RetryPolicy(max_attempts=30, initial_interval=0.01, backoff_factor=1, jitter=False)
+    graph = StateGraph(dict).add_node(node, timeout=timeout, retry_policy=retry).add_edge(START, "node").compile()
+    async with asyncio.timeout(60), flotilla.Node([trip], memory=True) as host:
+        return await (await host.start(trip)).result()
+
+
 async def test_the_retry_of_a_node_that_has_timed_out_gets_the_result_of_its_plain_tool():
     calls, attempts, may_end = [], set(), threading.Event()
 
@@ -77,14 +88,7 @@ async def test_the_retry_of_a_node_that_has_timed_out_gets_the_result_of_its_pla
             await release()
         return {"result": await book.ainvoke({})}
 
-    @flotilla.workflow
-    async def trip() -> dict:
-        return await graph.ainvoke({})
-
-    retry = RetryPolicy(max_attempts=30, initial_interval=0.01, backoff_factor=1, jitter=False)
-    graph = StateGraph(dict).add_node(node, timeout=0.5, retry_policy=retry).add_edge(START, "node").compile()
-    async with asyncio.timeout(60), flotilla.Node([trip], memory=True) as host:
-        assert await (await host.start(trip)).result() == {"result": "booked"}
+    assert await result_with_retries(node, 0.5) == {"result": "booked"}
     assert calls == ["book"]
 
 
@@ -143,14 +147,7 @@ async def test_the_retry_of_a_node_interrupts_a_stalled_tool_in_a_chain():
     async def node(_):
         return {"result": await book.with_retry().ainvoke({})}
 
-    @flotilla.workflow
-    async def trip() -> dict:
-        return await graph.ainvoke({})
-
-    retry = RetryPolicy(max_attempts=20, initial_interval=0.01, backoff_factor=1, jitter=False)
-    graph = StateGraph(dict).add_node(node, timeout=1, retry_policy=retry).add_edge(START, "node").compile()
-    async with asyncio.timeout(60), flotilla.Node([trip], memory=True) as host:
-        assert await (await host.start(trip)).result() == {"result": "booked"}
+    assert await result_with_retries(node, 1) == {"result": "booked"}
 
 
 @pytest.mark.parametrize("is_async", [False, True])

@@ -193,3 +193,12 @@ async def test_a_tools_retry_leaves_invalid_arguments_to_the_model() -> None:
     def lookup(number: int) -> None: ...
 
     assert "error" in await result_of(output(shop(tools=[lookup])), "lookup")
+
+
+async def test_a_sessions_limit_bounds_what_a_turn_records(tmp_path: Path) -> None:
+    opened = agents.SQLiteSession("ann", tmp_path / "db", session_settings=agents.SessionSettings(limit=1))
+    await opened.add_items([{"role": "user", "content": "x" * 5_000_000}, {"role": "assistant", "content": "ok"}])
+    try:
+        assert await result_of(output(shop(), session=session(opened)), "hi") == "Done: "
+    finally:
+        opened.close()

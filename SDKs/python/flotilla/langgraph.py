@@ -36,10 +36,10 @@ from .agents._aliases import copied
 from .agents._approvals import approve, denial
 from .agents._calls import (
     Options,
-    await_threads,
     call_tool,
     check_no_options,
     check_plain_call,
+    mark_blocking,
     refuse,
     refuse_in_step,
     request_model,
@@ -279,7 +279,7 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
     async def arun(self: BaseTool, tool_input: Any, *args: Any, **kwargs: Any) -> Any:
         def execute(input: object, **changes: object) -> Any:
             if is_blocking and is_in_workflow and not options.inline:
-                await_threads()
+                mark_blocking()
             return base.arun(self, input, *args, **kwargs | changes)
 
         if not (is_in_workflow := in_workflow()):

@@ -50,10 +50,10 @@ from .agents._agent_runs import agent_run, ends_agent
 from .agents._approvals import approve, denial
 from .agents._calls import (
     Options,
-    await_threads,
     call_tool,
     check_no_options,
     check_plain_call,
+    mark_blocking,
     refuse,
     refuse_in_step,
     request_model,
@@ -518,7 +518,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
 
         async def invoke() -> dict[str, Any]:
             if getattr(self._inner.on_invoke_tool, _SYNC_FUNCTION_TOOL_MARKER, False):
-                await_threads()
+                mark_blocking()
             own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
             own.usage, own.context = copy.deepcopy(before), own_context.get()
             outcome = self._dump(await self._invoke_tool_impl(own, input))

@@ -92,7 +92,7 @@ def check_plain_call(name: str, options: Options) -> None:
         refuse_in_step(f"at-most-once tool '{name}' could repeat")
 
 
-def await_threads() -> None:
+def mark_blocking() -> None:
     """In the step of a `def` tool: a cancellation waits for its result, although a framework runs the thread."""
     if (attempt := _attempts.current.get()) is not None:
         attempt.is_blocking = True
