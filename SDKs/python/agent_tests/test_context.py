@@ -4,6 +4,7 @@ import asyncio
 import collections
 import copy
 import dataclasses
+import operator
 import random
 from collections.abc import Collection
 from typing import Any
@@ -74,15 +75,21 @@ async def test_each_change_counts_once_in_any_order_and_after_any_crash(name: st
     plans = [[dice.choices(changes, k=dice.randrange(3)) for _ in range(2)] for _ in range(4)]
     gates = [asyncio.Event() for _ in plans]
 
-    async def act(basket: Basket, number: int) -> None:
+    def hold(basket: Basket) -> None:
         basket.items.append("held")
         basket.count += 1
-        for half in plans[number]:
+
+    def release(basket: Basket) -> None:
+        basket.items.remove("held")
+        basket.count -= 1
+
+    async def act(basket: Basket, number: int) -> None:
+        # The loops hide the changes from the search for writers, so that the calls overlap.
+        for half, edge in zip(plans[number], (hold, release), strict=True):
+            edge(basket)
             for change in half:
                 change(basket, number)
             await gates[number].wait()
-        basket.items.remove("held")
-        basket.count -= 1
 
     def content(basket: Basket) -> Any:
         return sorted(basket.items), {k: sorted(v) for k, v in basket.groups.items()}, basket.tags, basket.count
@@ -121,7 +128,8 @@ async def test_each_change_counts_once_in_any_order_and_after_any_crash(name: st
 )
 async def test_changes_that_cannot_be_merged_or_recorded_are_refused(change: Any, message: str) -> None:
     async def act(basket: Basket, number: int) -> None:
-        change(basket)
+        # The search for writers cannot follow this call.
+        operator.call(change, basket)
 
     async def shop(_: str) -> None:
         await ask(Basket(["a", "b"], tags={1, 2}))

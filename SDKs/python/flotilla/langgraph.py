@@ -54,6 +54,7 @@ from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model
+from .agents._writers import changes_context
 from .errors import Rejected, WrongState
 
 __all__ = ["checkpointer", "model", "tool"]
@@ -296,7 +297,9 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
 
         async def start(counting: Any) -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
-            denied = await denial(call, "invalid" if arguments is None else "inline" if options.inline else "step")
+            decision = "invalid" if arguments is None else "inline" if options.inline else "step"
+            source = function or (self._run if is_blocking else self._arun)
+            denied = await denial(call, decision, writes=changes_context(source, _context_of(config)))
             if denied is not None:
                 return _Denied(denied)
             if options.at_most_once:
@@ -356,6 +359,10 @@ def _arguments(tool: BaseTool, input: Any, call: ToolCall) -> dict[str, Any] | N
     return tool._filter_injected_args(valid) if isinstance(valid, dict) and isinstance(input, dict) else {}
 
 
+def _context_of(config: Any) -> object:
+    return getattr(config["configurable"].get(RUNTIME), "context", None)
+
+
 async def _call(
     call: ToolCall,
     execute: Callable[..., Any],
@@ -365,7 +372,7 @@ async def _call(
     closure: object,
     injected: object,
 ) -> Any:
-    context = getattr(config["configurable"].get(RUNTIME), "context", None)
+    context = _context_of(config)
     if options.inline:
         body = functools.partial(execute, input, config=config)
         return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))

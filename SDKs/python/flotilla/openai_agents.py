@@ -66,6 +66,7 @@ from .agents._outputs import argument_defaults, complete_arguments, parsed, pend
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model, is_server_failure, unfinished
 from .agents._untyped import from_classes, with_classes
+from .agents._writers import changes_context
 from .errors import FlotillaError, WorkflowCodeError
 
 __all__ = ["mcp_server", "model", "run", "session", "tool"]
@@ -414,7 +415,8 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             start = invoker.start_for(call.arguments)
         else:
             start = "inline" if function_tool._is_agent_tool else "step"
-        if (denied := await denial(call, start, context.context)) is not None:
+        writes = isinstance(invoker, _Invoker) and changes_context(invoker.function, context.context)
+        if (denied := await denial(call, start, context.context, writes)) is not None:
             return _FunctionToolInvocationResult(denied.reason, is_sdk_generated_error=True)
         if start == "step" or isinstance(invoker, _Invoker):
             # The wait for the context's lock must not use up a timeout.
@@ -463,7 +465,8 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         if (retry := options.retry) is not None:
             options = dataclasses.replace(options, retry=dataclasses.replace(retry, retry_if=_unless_invalid(retry)))
         self._inner, self._options = inner, options
-        self._closure = getattr(inner, "__wrapped__", None) if in_workflow() else None
+        self.function = getattr(inner, "__wrapped__", None)
+        self._closure = self.function if in_workflow() else None
         self._invoke_tool_impl = getattr(inner.on_invoke_tool, "_invoke_tool_impl", inner.on_invoke_tool)
 
     def __agents_bind_function_tool__(self, function_tool: FunctionTool) -> "_Invoker":

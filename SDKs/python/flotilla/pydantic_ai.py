@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import copy
 import dataclasses
 import functools
 import re
@@ -18,7 +17,6 @@ from pydantic_ai import (
     DeferredToolResults,
     RunContext,
     ToolDenied,
-    _enqueue,
     _utils,
     messages,
 )
@@ -27,7 +25,6 @@ from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError, ModelEmptyResponseError
 from pydantic_ai.models import Model
 from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
-from pydantic_ai.usage import RunUsage
 
 from ._attempts import current_step
 from ._encoding import Duration
@@ -44,8 +41,11 @@ from .agents._calls import Body, Options, call_tool, check_plain_call, record, r
 from .agents._context import own_context, unchangeable
 from .agents._decisions import decisions
 from .agents._outputs import argument_defaults, restored, with_defaults
+from .agents._pydantic_outputs import Processing, output_functions, processing
+from .agents._pydantic_steps import counting, detached, step_checks, tool_usage
 from .agents._replay import digest, stable_id
 from .agents._retries import check_finish, for_model, unfinished
+from .agents._writers import changes_context
 from .errors import InvalidInput, Rejected, RunCancelled, StepFailed, StepTimedOut, TimedOut, Unencodable
 
 __all__ = ["Durability", "ToolOptions"]
@@ -55,29 +55,13 @@ ToolOptions = Options
 #: pydantic-ai keeps only the text of a tool's timeout, and of an MCP request that got no answer.
 _UNANSWERED = re.compile(r"Timed out after \S+ seconds\.|Request 'tools/call' timed out|Connection closed")
 
-#: A tool's own copy of the run's usage, which tells its delegates' requests from those of parallel tools.
-_usage: ContextVar[RunUsage | None] = ContextVar("flotilla.usage", default=None)
-#: Refuse what the running step has changed in its `RunContext`.
-_checks: ContextVar[list[Callable[[], None]]] = ContextVar("flotilla.checks")
-#: Whether the output of the agent's run includes `DeferredToolRequests`.
-_returns_deferred = ContextVar("flotilla.returns_deferred", default=False)
+#: Those of the running agent and of its run.
+_output_schemas: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.output_schemas", default=())
 
 
 def _clock() -> datetime:
     """Stamps messages with the workflow's time, so that they are equal in a replay."""
     return datetime.fromtimestamp(execution.time(), UTC) if (execution := running()) else datetime.now(UTC)
-
-
-async def _detached(body: Body) -> Any:
-    """Resets the context variables that a step inherits from the workflow."""
-    _utils._disable_threads.set(False)
-    # Events of `ctx.emit` then come back with the result, and do not wake the workflow from the step.
-    _enqueue._UNIT_BODIES_RUN_HERE.set(None)
-    _checks.set(checks := list[Callable[[], None]]())
-    result = await body()
-    for check in checks:
-        check()
-    return result
 
 
 def _shown(outcome: dict[str, Any]) -> tuple[object, bool] | None:
@@ -118,9 +102,9 @@ class _Denied(Exception):
     """Carries the reason of a recorded denial out of a toolset."""
 
 
-async def _admitted(name: str, ctx: RunContext[Any], start: str) -> ToolCall:
+async def _admitted(name: str, ctx: RunContext[Any], start: str, function: object = None) -> ToolCall:
     call = _call_of(ctx._tool_call) if ctx._tool_call else ToolCall(ctx.tool_call_id or "", name, None)
-    if (denied := await denial(call, start, ctx.deps)) is not None:
+    if (denied := await denial(call, start, ctx.deps, changes_context(function, ctx.deps))) is not None:
         raise _Denied(denied.reason)
     return call
 
@@ -141,9 +125,9 @@ async def _call_inline(self: Any, name: str, tool_args: dict[str, Any], ctx: Run
         if isinstance(function := getattr(self.tools.get(name), "function", None), Step):
             check_plain_call(name, Options(at_most_once=function._at_most_once))
         # The attempts of a step would share the arguments.
-        own = tool_args if _usage.get() is None else copied(tool_args, {})
+        own = tool_args if tool_usage.get() is None else copied(tool_args, {})
         result = await _call_function(self, name, own, ctx, tool)
-        if _usage.get() is not None and _resembles_file(getattr(result, "return_value", result)):
+        if tool_usage.get() is not None and _resembles_file(getattr(result, "return_value", result)):
             raise Unencodable(f"pydantic-ai would restore a dict of tool '{name}' as a file; rename its key 'kind'")
         return result
     if tool.tool_def.timeout is not None or self.timeout is not None:
@@ -167,7 +151,9 @@ FunctionToolset.call_tool = _call_inline  # type: ignore[method-assign]
 
 class _Backend(durable.JournalCallableOperationBackend[Options]):
     tools: Mapping[str, Options]
-    closures: Mapping[str, object]
+    functions: Mapping[str, object]
+    #: Whether workflow code has declared the tools, so that they can capture its variables.
+    is_local: bool
 
     async def execute(
         self, *, operation_id: object, name: str, body: Body, cache_key: tuple[Any, ...], config: Options
@@ -178,33 +164,27 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
             agent, history = name.partition("__model.")[0], cache_key[1]
             try:
                 return await request_model(
-                    lambda: _detached(body), config, agent, _identity(history), _answered(history), _calls_in
+                    lambda: detached(body), config, agent, _identity(history), _answered(history), _calls_in
                 )
             except StepFailed as error:
                 if not isinstance(error.cause, StepTimedOut):
                     raise
                 # A fallback takes only pydantic-ai's own errors.
                 raise ModelConnectionError(model_name=name, message=str(error), phase="read") from error
-        return await record(name, lambda: _detached(body), config)
+        return await record(name, lambda: detached(body), config)
 
     async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:
         async def counted() -> Any:
-            before = copy.deepcopy(ctx.usage)
-            _usage.set(usage := copy.deepcopy(before))
-            outcome = await _detached(body)
+            outcome = await counting(ctx, body)
             if options.at_most_once and outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):
                 raise interrupted(name)
-            return (
-                outcome
-                if usage == before
-                else outcome | {"usage_delta": durable.JSON_CODEC.dump(RunUsage, usage - before)}
-            )
+            return outcome
 
-        call = await _admitted(name, ctx, "step")
+        call = await _admitted(name, ctx, "step", function := self.functions.get(name))
         if call.name != name and not self.tools.get(call.name, options).inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
             options = self.tools.get(call.name, options)
-        return await call_tool(call, counted, options, _shown, ctx.deps, closure=self.closures.get(name))
+        return await call_tool(call, counted, options, _shown, ctx.deps, closure=function if self.is_local else None)
 
     def execution_attempt(self) -> int:
         return current_step().attempt
@@ -214,7 +194,7 @@ class _Waiter(durable.ExternalEventWaiter):
     async def wait(self, name: str, *, ask: Callable[[str], Awaitable[Any]], timeout: timedelta | None) -> Any:
         await decisions().move_on()
         event = await awakeable(name, timeout=timeout)
-        answer = await record(f"{name}.ask", lambda: _detached(lambda: ask(event.token)), Options())
+        answer = await record(f"{name}.ask", lambda: detached(lambda: ask(event.token)), Options())
         try:
             return await event.result() if answer is None else answer
         except (TimedOut, Rejected) as error:
@@ -265,7 +245,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         self._streams, self._tools = stream, dict(tools or {})
         self._requires_finish = require_finish_signal
         self._asks, self._approval_timeout = approvals, approval_timeout
-        self._is_local, self._closures = in_workflow(), dict[str, object]()
+        self._is_local, self._functions = in_workflow(), dict[str, object]()
 
     @property
     def in_durable_context(self) -> bool:
@@ -277,7 +257,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             model=self._model_options, event=plain, capability=plain, tool=plain, resolve_tool=self._options_of
         )
         backend = _Backend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
-        backend.tools, backend.closures = self._tools, self._closures
+        backend.tools, backend.functions, backend.is_local = self._tools, self._functions, self._is_local
         return backend
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: Any) -> Any:
@@ -294,6 +274,14 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             return value
         return await with_defaults(value, _utils.strip_markdown_fences(output) if isinstance(output, str) else output)
 
+    async def wrap_output_process(self, ctx: RunContext[Any], *, output_context: Any, output: Any, handler: Any) -> Any:
+        outer = processing.get()
+        processing.set(Processing(ctx, self._tools, self._durable_run_context))
+        try:
+            return await handler(output)
+        finally:
+            processing.set(outer)
+
     # Tools
 
     def _options_of(self, operation: object, tool: Any, name: str) -> Options | Literal[False]:
@@ -306,9 +294,8 @@ class Durability(durable.BaseDurabilityCapability[Any]):
                 raise InvalidInput(f"tool '{name}' cannot be inline, because its toolset may do I/O")
             return False
         declared = getattr(tool.toolset, "tools", {}).get(name)
-        if self._is_local:
-            self._closures[name] = getattr(declared, "function", None)
-        return options.around(getattr(declared, "function", None))
+        self._functions[name] = getattr(declared, "function", None)
+        return options.around(self._functions[name])
 
     def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any] | None:
         if in_workflow():
@@ -319,7 +306,8 @@ class Durability(durable.BaseDurabilityCapability[Any]):
                 if not any(base.__module__.startswith("pydantic_ai") for base in bases):
                     refuse(f"every replay would repeat the calls of {leaf.label}; return it from a DynamicToolset")
             functions = [leaf for leaf in leaves if isinstance(leaf, FunctionToolset)]
-            unknown = set(self._tools).difference(*(leaf.tools for leaf in functions))
+            outputs = map(output_functions, _output_schemas.get())
+            unknown = set(self._tools).difference(*(leaf.tools for leaf in functions), *outputs)
             if unknown and len(functions) == len(leaves):
                 refuse(f"Durability has options for {sorted(unknown)}, but agent '{self.name}' has no such tool")
         return super().get_wrapper_toolset(toolset)
@@ -341,10 +329,10 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         return built
 
     def _durable_run_context(self, ctx: RunContext[Any]) -> RunContext[Any]:
-        if (checks := _checks.get(None)) is not None:
+        if (checks := step_checks.get(None)) is not None:
             metadata, check = unchangeable(ctx.metadata, "ctx.metadata", "keep that in deps, or use an inline tool")
             checks.append(check)
-            if (usage := _usage.get()) is not None:
+            if (usage := tool_usage.get()) is not None:
                 ctx = dataclasses.replace(ctx, metadata=metadata, usage=usage, deps=own_context.get())
             else:
                 deps, check = unchangeable(ctx.deps, "ctx.deps", "change it in a tool, a hook or the handler of run")
@@ -360,7 +348,11 @@ class Durability(durable.BaseDurabilityCapability[Any]):
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[Any], *, requests: DeferredToolRequests
     ) -> DeferredToolResults | None:
-        if not in_workflow() or not self._asks or _returns_deferred.get():
+        if (
+            not in_workflow()
+            or not self._asks
+            or any(each.allows_deferred_tools for each in _output_schemas.get()[-1:])
+        ):
             return None
         results = DeferredToolResults()
 
@@ -440,19 +432,19 @@ def _iterate_checked(agent: Agent[Any, Any], /, *args: Any, **kwargs: Any) -> An
         refuse(f"runs cannot share the limiter of agent '{agent.name}'; use a queue, or a ConcurrencyLimitedModel")
     if Durability.from_agent(agent) is None:
         refuse(f"agent '{agent.name}' is not durable; create it with capabilities=[flotilla.pydantic_ai.Durability()]")
-    returns_deferred = agent._prepare_output_schema(kwargs.get("output_type")).allows_deferred_tools
-    return _as_agent_run(_iterate(agent, *args, **kwargs), returns_deferred)
+    schemas = agent._output_schema, agent._prepare_output_schema(kwargs.get("output_type"))
+    return _as_agent_run(_iterate(agent, *args, **kwargs), schemas)
 
 
 @contextlib.asynccontextmanager
-async def _as_agent_run(iteration: Any, returns_deferred: bool) -> AsyncIterator[Any]:
-    outer = _returns_deferred.get()
-    _returns_deferred.set(returns_deferred)
+async def _as_agent_run(iteration: Any, schemas: tuple[Any, ...]) -> AsyncIterator[Any]:
+    outer = _output_schemas.get()
+    _output_schemas.set(schemas)
     try:
         async with agent_run(), iteration as run:
             yield run
     finally:
-        _returns_deferred.set(outer)
+        _output_schemas.set(outer)
 
 
 _enter, _exit = Agent.__aenter__, Agent.__aexit__

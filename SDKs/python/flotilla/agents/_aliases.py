@@ -48,6 +48,11 @@ def _walk(value: object, path: str, ancestors: tuple[int, ...] = ()) -> Iterator
             yield from _walk(item, f"{path}/{key!r}", (*ancestors, id(value)))
 
 
+def containers_of(members: dict[Any, Any]) -> list[object]:
+    """Returns the containers in the members of a context, at any depth."""
+    return [each for item in members.values() for _, each in _walk(item, "")]
+
+
 class Aliases:
     """The containers in a context before a call, by their paths."""
 

@@ -223,14 +223,14 @@ async def call_tool(
     call: ToolCall,
     body: Body,
     options: Options,
-    show: Show,
+    show: Show | None,
     context: object = None,
     waits: tuple[type[Exception], ...] = (),
     has_stable_id: bool = True,
     closure: object = None,
     hidden: object = None,
 ) -> Any:
-    """Runs a tool between its two events. The exceptions in `waits` suspend it, and are no result.
+    """Runs a tool between its two events, unless `show` is None. The exceptions in `waits` suspend it.
 
     `closure` is the function of a tool that workflow code has declared.
     `hidden` has the arguments that readers do not see.
@@ -242,10 +242,11 @@ async def call_tool(
         call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
 
     async def announced() -> Any:
-        await events.emit(call)
+        if show:
+            await events.emit(call)
         with watching_captures(call.name, closure):
             result = await body()
-        if shown := show(result):
+        if show and (shown := show(result)):
             text = _text(shown[0])[:_SHOWN_MAX] if options.stream else ""
             await events.emit(ToolResult(call.call_id, call.name, text, shown[1]))
         return result
@@ -266,7 +267,7 @@ async def call_tool(
                 with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
                     return await record(f"tool:{call.name}", announced, options, identity, context)
         except Exception as problem:
-            if not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
+            if show and not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
                 if not options.inline:
                     # The engine has retracted the events of the failed attempts.
                     await events.emit(call)

@@ -30,6 +30,8 @@ from ._untyped import from_classes, with_classes
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
 #: The inline tools around the running code that hold a context's lock. Their delegates share another one.
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
+#: Whether the tool that starts in this task changes its context, according to its recorded decision.
+is_writer = ContextVar("flotilla.is_writer", default=False)
 _LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore"})
 _LOCK_PACKAGES = frozenset({"asyncio", "anyio", "threading", "_thread"})
 
@@ -49,7 +51,7 @@ def _attributes(context: Any) -> dict[Any, Any]:
 def lock_of(context: Any, call: object, use: str = "step") -> asyncio.Lock | None:
     """Returns the lock of the calls that must see each other's changes, which parallel copies would hide.
 
-    Those are all calls if the context has a lock. Otherwise they are equal calls, which a tool may check for.
+    Those are all calls if the context has a lock. Otherwise they are the writers, or calls that are equal.
     An inline tool uses the object itself, and so passes no `call`.
     """
     has_lock = any(
@@ -59,7 +61,7 @@ def lock_of(context: Any, call: object, use: str = "step") -> asyncio.Lock | Non
     )
     if context is None or (call is None and not has_lock):
         return None
-    key = "context lock", use, id(context), lock_holders.get(), None if has_lock else call
+    key = "context lock", use, id(context), lock_holders.get(), None if has_lock or is_writer.get() else call
     return local(key, lambda: (context, asyncio.Lock()))[1]
 
 

@@ -69,9 +69,10 @@ class Decisions:
         if run is not None:
             run.on_end = functools.partial(self._end, run)
 
-    async def decide(self, call: ToolCall, wanted: str, timeout: float | None, context: object) -> list[Any]:
-        """Returns the decision to follow, and an approval's timeout. A replay may differ only in whether it asks.
+    async def decide(self, call: ToolCall, wanted: str, detail: float | None, context: object) -> list[Any]:
+        """Returns the decision to follow, and its detail. A replay may differ only in whether it asks.
 
+        The detail is an approval's timeout, or whether a step changes its context.
         A framework that runs approved calls after their siblings passes their `context`, since the order matters then.
         """
         key, run = digest(call), owner()
@@ -81,7 +82,7 @@ class Decisions:
             key=lambda each: (each.call != call, each.owner is not run, len(each.decisions)),
             default=_Open(call, key, run),
         )
-        recorded = await self._fix(entry, wanted, timeout)
+        recorded = await self._fix(entry, wanted, detail)
         may_differ = not needs_same_approvals.get() and (context is None or not entry.has_siblings)
         if may_differ and wanted == "ask" and recorded[0] in _STARTS:
             self._granted[entry.key].append(recorded)

@@ -1,0 +1,172 @@
+"""Tools whose source changes their context run one at a time."""
+
+import asyncio
+import dataclasses
+import functools
+from typing import Any
+
+import pytest
+
+import flotilla
+from flotilla.agents._writers import changes_context
+from shops import SHOPS, result_of
+from test_context import asker
+
+pytestmark = pytest.mark.flotilla
+
+
+@dataclasses.dataclass
+class Wallet:
+    cents: int = 100
+
+    def take(self, cents):
+        self.cents -= cents
+
+
+@dataclasses.dataclass
+class Shop:
+    left: int = 100
+    log: list[str] = dataclasses.field(default_factory=list)
+    stock: dict[str, int] = dataclasses.field(default_factory=dict)
+    seen: set[str] = dataclasses.field(default_factory=set)
+    wallets: list[Wallet] = dataclasses.field(default_factory=lambda: [Wallet()])
+    db: Any = dataclasses.field(default_factory=object)
+
+    def connect(self):
+        self._connection = object()
+
+
+def spend(shop):
+    shop.left -= 1
+
+
+def note(ctx):
+    ctx.deps.seen.add("a")
+
+
+class Billing:
+    def charge(self, shop):
+        shop.left -= 1
+
+    def __call__(self, ctx):
+        self.charge(ctx.deps)
+
+
+billing = Billing()
+
+
+def passes_the_context_to_a_service(ctx):
+    billing.charge(ctx.deps)
+
+
+def assigns(ctx):
+    ctx.deps.left -= 1
+
+
+def assigns_an_item_through_an_alias(ctx, key):
+    stock = ctx.context.stock
+    stock[key] -= 1
+
+
+def calls_a_method_of_a_nested_object(ctx):
+    for wallet in ctx.deps.wallets:
+        wallet.take(1)
+
+
+def passes_the_context_on(ctx):
+    spend(shop=ctx.deps)
+
+
+def passes_the_frameworks_object_on(ctx):
+    note(ctx)
+
+
+def checks_a_list_before_it_appends(ctx):
+    if len(ctx.deps.log) < 3:
+        ctx.deps.log.append("a")
+
+
+def only_appends(ctx):
+    ctx.deps.log.append(f"{ctx.deps.left}")
+
+
+def builds_its_own_values(ctx, row):
+    found = dict(ctx.deps.stock)
+    found["a"] = row.left = ctx.deps.stock.get("a")
+    return """a string that
+is not indented"""
+
+
+def uses_a_client(ctx):
+    ctx.deps.connect()
+    ctx.deps.db.add(1)
+    ctx.deps.db.timeout = 1
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        assigns,
+        assigns_an_item_through_an_alias,
+        calls_a_method_of_a_nested_object,
+        passes_the_context_on,
+        passes_the_context_to_a_service,
+        billing,
+        passes_the_frameworks_object_on,
+        checks_a_list_before_it_appends,
+        flotilla.step(assigns),
+        functools.partial(assigns),
+    ],
+)
+def test_a_change_is_found_in_a_tool_its_helpers_and_the_methods_of_the_context(function):
+    assert changes_context(function, Shop())
+
+
+@pytest.mark.parametrize("function", [only_appends, builds_its_own_values, uses_a_client, print, None])
+def test_other_tools_stay_parallel(function):
+    assert not changes_context(function, Shop())
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_parallel_calls_cannot_overspend_a_budget_without_a_lock(name):
+    async def act(shop, number):
+        if shop.left >= 60:
+            shop.left -= 60
+            await asyncio.sleep(0)
+            paid.append(number)
+
+    async def workflow(_):
+        await ask(shop := Shop())
+        return shop.left
+
+    ask, paid = asker(name, act, 3), []
+    assert await result_of(workflow) == 40
+    assert len(paid) == 1
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("order", [1, -1])
+async def test_a_deploy_may_add_or_remove_a_tools_change(name, order):
+    async def read(shop, number):
+        calls.append(number)
+
+    async def write(shop, number):
+        shop.left -= 1
+        calls.append(number)
+
+    @flotilla.workflow(strict=True)
+    async def support():
+        await versions[0](Shop())
+        await flotilla.agents.approval("end")
+
+    calls, versions = [], [asker(name, act, 3) for act in (read, write)][::order]
+    async with asyncio.timeout(30), flotilla.Node([support], memory=True) as node:
+        run = await node.start(support)
+        async for event in run.stream(flotilla.agents.events):
+            if isinstance(event.value, flotilla.agents.ApprovalRequest):
+                await run.pause()
+                del versions[0]
+                await run.resume()
+                await flotilla.agents.answer(run, event.value.id, True)
+        await run.result()
+    assert sorted(calls) == [0, 1, 2]

@@ -1,0 +1,116 @@
+"""Runs pydantic-ai's output functions as steps. The model calls them like tools, and applications put effects there."""
+
+import contextlib
+import dataclasses
+from collections.abc import Awaitable, Callable, Mapping
+from contextvars import ContextVar
+from typing import Any
+
+from pydantic_ai import ModelRetry, RunContext, _output
+from pydantic_ai import durable_exec as durable
+from pydantic_ai.usage import RunUsage
+
+from .._execution import in_workflow
+from ..errors import Unencodable
+from ._aliases import copied, first_difference
+from ._calls import Options, call_tool, check_plain_call, refuse
+from ._events import ToolCall
+from ._pydantic_steps import counting
+from ._untyped import from_classes, with_classes
+
+_execute, _execute_action = _output.execute_output_function, _output.execute_choice_action
+
+
+@dataclasses.dataclass
+class Processing:
+    """The processing of one output of a durable agent."""
+
+    ctx: RunContext[Any]
+    tools: Mapping[str, Options]
+    #: Returns the `ctx` for a step.
+    for_step: Callable[[RunContext[Any]], RunContext[Any]]
+
+
+processing: ContextVar[Processing | None] = ContextVar("flotilla.output_processing", default=None)
+
+
+def _name_of(function: object) -> str:
+    function = getattr(function, "func", function)
+    return getattr(function, "__name__", type(function).__name__)
+
+
+def output_functions(schema: Any) -> set[str]:
+    """Returns the names of an output schema's functions and actions."""
+    holders = [schema.toolset, schema.text_processor]
+    processors = [schema.text_processor, *(p for each in holders for p in getattr(each, "processors", {}).values())]
+    functions = [getattr(getattr(each, "_function_schema", None), "function", None) for each in processors]
+    functions += [action for each in processors for action in (getattr(each, "_choice_values", None) or {}).values()]
+    return {_name_of(each) for each in functions if callable(each)}
+
+
+def _recorded(name: str, result: object) -> Any:
+    with contextlib.suppress(ValueError, TypeError, Unencodable):
+        if first_difference(result, from_classes(plain := with_classes(result)), name) is None:
+            return plain
+    raise Unencodable(
+        f"a replay cannot restore the result of output function '{name}'; return a value that comes back equal "
+        "from JSON, with classes of a module, or give the function ToolOptions(inline=True)"
+    )
+
+
+async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunContext[Any]], Awaitable[Any]]) -> Any:
+    if (current := processing.get()) is None:
+        return await call(ctx)
+    options = current.tools.get(name := _name_of(function), Options()).around(function)
+    if not in_workflow():
+        check_plain_call(name, options)
+    # pydantic-ai calls the function for each chunk of a streamed output, and asks it to have no effect then.
+    if not in_workflow() or options.inline or ctx.partial_output:
+        return await call(ctx)
+
+    async def body() -> dict[str, Any]:
+        processing.set(None)
+        try:
+            return {"result": _recorded(name, await call(current.for_step(ctx)))}
+        except ModelRetry as retry:
+            return {"retry": retry.message}
+
+    started = ToolCall(ctx.tool_call_id or "", name, None)
+    outcome = await call_tool(started, lambda: counting(ctx, body), options, None, ctx.deps)
+    if "usage_delta" in outcome:
+        ctx.usage.incr(durable.JSON_CODEC.load(RunUsage, outcome["usage_delta"]))
+    if "retry" in outcome:
+        raise ModelRetry(outcome["retry"])
+    try:
+        return from_classes(outcome["result"])
+    except (ValueError, TypeError) as error:
+        refuse(f"the recorded result of output function '{name}' does not fit its class: {error}")
+
+
+@dataclasses.dataclass
+class _DurableSchema:
+    """Stands for a function's schema, so that pydantic-ai still handles `ModelRetry`."""
+
+    inner: Any
+
+    async def call(self, arguments: dict[str, Any], ctx: RunContext[Any]) -> Any:
+        # The attempts of a step would share the arguments.
+        return await _as_step(
+            self.inner.function,
+            ctx,
+            lambda own: self.inner.call(arguments if own is ctx else copied(arguments, {}), own),
+        )
+
+
+async def _execute_durably(schema: Any, **others: Any) -> Any:
+    wrapped: Any = _DurableSchema(schema)
+    return await _execute(wrapped, **others)
+
+
+async def _execute_action_durably(action: Callable[[], Any]) -> Any:
+    if (current := processing.get()) is None:
+        return await _execute_action(action)
+    return await _as_step(action, current.ctx, lambda _: _execute_action(action))
+
+
+vars(_output).update(execute_output_function=_execute_durably, execute_choice_action=_execute_action_durably)
