@@ -1,6 +1,7 @@
 """The approvals and the tools that a node leaves behind."""
 
 import asyncio
+import dataclasses
 import threading
 import types
 from typing import Annotated
@@ -190,3 +191,13 @@ async def test_a_tool_cannot_change_a_shared_part_of_the_state(part):
 
     with pytest.raises(flotilla.RunFailed, match="in place"):
         await result_of(ask, "edit")
+
+
+async def test_the_input_of_a_graph_may_have_a_field_named_resume():
+    @dataclasses.dataclass
+    class Application:
+        resume: str
+
+    graph = StateGraph(Application).add_node("read", lambda state: {"resume": state.resume.upper()})
+    compiled = graph.add_edge(START, "read").compile(checkpointer=flotilla.langgraph.checkpointer())
+    assert await result_of(lambda _: compiled.ainvoke(Application("ada"), THREAD)) == {"resume": "ADA"}

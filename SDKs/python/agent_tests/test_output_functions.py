@@ -1,7 +1,9 @@
 """pydantic-ai's output functions are steps."""
 
+import asyncio
 import dataclasses
 import threading
+from typing import Generic, TypeVar
 
 import pytest
 from pydantic import BaseModel
@@ -11,10 +13,17 @@ from pydantic_ai.output import Choice, Choices
 import flotilla
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import call_of
-from shops import echo, events_of, result_of, started
+from shops import echo, events_of, replayed_in_reverse, result_of, started
 from test_pydantic_ai import output, shop
 
 pytestmark = pytest.mark.flotilla
+
+T = TypeVar("T")
+
+
+@dataclasses.dataclass
+class Box(Generic[T]):
+    item: T
 
 
 class Receipt(BaseModel):
@@ -81,3 +90,83 @@ async def test_a_result_without_json_needs_an_inline_function():
     with pytest.raises(flotilla.RunFailed, match="inline=True"):
         await result_of(asking(), "final_result")
     assert await result_of(asking(inline=True), "final_result") == "object"
+
+
+async def test_each_conversation_gets_its_own_result_in_a_replay():
+    def alice() -> str:
+        return "alice"
+
+    def bob() -> str:
+        return "bob"
+
+    def shout(text: str) -> str:
+        return text.upper()
+
+    ask = output(shop(output_type=TextOutput(shout), tools=[alice, bob]))
+    assert await replayed_in_reverse(ask, "alice", "bob") == {"alice": "DONE: ALICE", "bob": "DONE: BOB"}
+
+
+async def test_the_output_functions_of_parallel_agents_see_each_others_changes():
+    async def count(ctx: RunContext[Tally], text: str) -> str:
+        ctx.deps.tries += 1
+        return text
+
+    async def ask(_):
+        tally = Tally()
+        await asyncio.gather(agent.run("", deps=tally), agent.run(" ", deps=tally))
+        return tally.tries
+
+    agent = shop(output_type=TextOutput(count))
+    assert await result_of(ask) == 2
+
+
+async def test_a_generic_result_comes_back_by_its_annotation():
+    async def build(order: str) -> Box[Receipt]:
+        return Box(Receipt(order=order))
+
+    async def ask(script):
+        return (await agent.run(script)).output.item.order
+
+    agent = shop(output_type=build)
+    assert await result_of(ask, "final_result") == "A1"
+
+
+async def test_a_change_of_a_captured_variable_is_reported(caplog):
+    async def ask(script):
+        async def keep(order: str) -> str:
+            kept.append(order)
+            return order
+
+        kept = []
+        await agent.run(script, output_type=keep)
+
+    agent = shop()
+    await result_of(ask, "final_result")
+    assert "variable 'kept'" in caplog.text
+    caplog.clear()
+
+
+@pytest.mark.parametrize("order", [1, -1])
+async def test_a_run_pauses_if_a_deploy_changes_whether_a_past_call_is_inline(order):
+    async def book(order: str) -> str:
+        effects.append(order)
+        return order
+
+    @flotilla.workflow
+    async def support():
+        await versions[0].run("final_result")
+        await flotilla.agents.approval("end")
+
+    options = [{"book": ToolOptions(inline=each)} for each in (True, False)][::order]
+    effects, versions = [], [shop(Durability(tools=each), output_type=book) for each in options]
+    async with asyncio.timeout(30), flotilla.Node([support], memory=True) as node:
+        run = await node.start(support)
+        [request] = await events_of(run, flotilla.agents.ApprovalRequest, 1)
+        await run.pause()
+        del versions[0]
+        await run.resume()
+        await flotilla.agents.answer(run, request.id, True)
+        while (state := await run.describe())["status"] == "running":
+            await asyncio.sleep(0.01)
+    assert "inline start" in state["reason"]
+    assert effects == ["A1"]

@@ -408,3 +408,20 @@ async def test_a_summary_may_follow_an_update_in_a_helper_task():
         return await transcript.read()
 
     assert await result_of(ask) == ["summary"]
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("options", [{}, {"at_most_once": True}, {"inline": True}])
+async def test_only_a_tool_that_cannot_repeat_may_call_an_at_most_once_step(name, options):
+    @flotilla.step(at_most_once=True)
+    async def charge():
+        charges.append(1)
+
+    async def pay() -> str:
+        await charge()
+        return "paid"
+
+    charges = []
+    with contextlib.nullcontext() if options else pytest.raises(flotilla.RunFailed, match="step 'charge'"):
+        await result_of(SHOPS[name](pay, **options), "pay")
+    assert len(charges) == len(options)

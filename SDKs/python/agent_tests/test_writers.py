@@ -59,6 +59,19 @@ def passes_the_context_to_a_service(ctx):
     billing.charge(ctx.deps)
 
 
+def charged(function):
+    @functools.wraps(function)
+    def wrapper(ctx):
+        ctx.deps.left -= 1
+        return function(ctx)
+
+    return wrapper
+
+
+async def passes_the_context_to_a_thread(ctx):
+    await asyncio.to_thread(spend, ctx.deps)
+
+
 def assigns(ctx):
     ctx.deps.left -= 1
 
@@ -92,7 +105,8 @@ def only_appends(ctx):
 
 def builds_its_own_values(ctx, row):
     found = dict(ctx.deps.stock)
-    found["a"] = row.left = ctx.deps.stock.get("a")
+    copy = ctx.deps.stock.copy()
+    copy["a"] = found["a"] = row.left = ctx.deps.stock.get("a")
     return """a string that
 is not indented"""
 
@@ -112,6 +126,8 @@ def uses_a_client(ctx):
         passes_the_context_on,
         passes_the_context_to_a_service,
         billing,
+        charged(only_appends),
+        passes_the_context_to_a_thread,
         passes_the_frameworks_object_on,
         checks_a_list_before_it_appends,
         flotilla.step(assigns),

@@ -71,6 +71,8 @@ class Attempt(Work):
     unstopped: list[concurrent.futures.Future[Any]] | None = None
     #: Set by an async step that only wraps a thread. A cancellation then waits for its result, as for a `def` step.
     is_blocking = False
+    #: Set by an agent's step. It gets the name of each at-most-once step that becomes a plain call inside it.
+    check_nested: Callable[[str], None] | None = None
     _threads_deadline = 0.0
 
     def __init__(

@@ -204,6 +204,8 @@ class Step(Generic[P, R]):
             recorded.__qualname__ = self.name  # type: ignore[attr-defined]
             loop.newest_step = _dropped_calls.watch(recorded, self.name, sys._getframe(1))
             return recorded
+        if self._at_most_once and (outer := current.get()) is not None and outer.check_nested is not None:
+            outer.check_nested(self.name)
         caller = sys._getframe(1).f_globals.get("__name__")
         if caller in _django.CALLERS and not _can_await(sys._getframe(1)):
             function = sys.modules["asgiref.sync"].async_to_sync(self.function) if self._is_async else self.function

@@ -275,8 +275,12 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         return await with_defaults(value, _utils.strip_markdown_fences(output) if isinstance(output, str) else output)
 
     async def wrap_output_process(self, ctx: RunContext[Any], *, output_context: Any, output: Any, handler: Any) -> Any:
-        outer = processing.get()
-        processing.set(Processing(ctx, self._tools, self._durable_run_context))
+        outer, is_local = processing.get(), self._is_local or len({*map(id, _output_schemas.get())}) > 1
+        processing.set(
+            Processing(
+                ctx, self._tools, self._durable_run_context, lambda: [self.name, _identity(ctx.messages)], is_local
+            )
+        )
         try:
             return await handler(output)
         finally:

@@ -73,10 +73,10 @@ def refuse(message: str) -> NoReturn:
     raise refusal
 
 
-def refuse_in_step(what: str) -> None:
+def refuse_in_step(what: str, remedy: str = "run its agent in the workflow, or in a tool with inline=True") -> None:
     """In a step: refuses what only a workflow can guarantee."""
     if (attempt := _attempts.current.get()) is not None and not attempt.is_answered:
-        problem = WrongState(f"{what} inside a step; run its agent in the workflow, or in a tool with inline=True")
+        problem = WrongState(f"{what} inside a step; {remedy}")
         _refusals.get([]).append(problem)
         raise problem
 
@@ -98,7 +98,13 @@ def mark_blocking() -> None:
         attempt.is_blocking = True
 
 
+def _refuse_nested(name: str) -> None:
+    refuse_in_step(f"at-most-once step '{name}' could repeat", "give its tool at_most_once=True or inline=True")
+
+
 async def _unless_refused(body: Body) -> Any:
+    if (attempt := _attempts.current.get()) is not None and not attempt.invocation.at_most_once:
+        attempt.check_nested = _refuse_nested
     _refusals.set(refusals := list[WrongState]())
     try:
         return await body()

@@ -26,6 +26,7 @@ from langgraph.pregel import Pregel, _retry
 from langgraph.pregel._loop import AsyncPregelLoop, PregelLoop
 from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
+from langgraph.types import Command
 
 from .. import _attempts, _loop
 from .._execution import in_workflow, running
@@ -203,10 +204,11 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
         refuse("a replay would find the state of this graph's checkpointer; use flotilla.langgraph.checkpointer()")
     if in_workflow() and self.cache is not None:
         refuse("a replay would skip the nodes that this graph has cached; compile it without a cache")
-    if in_workflow() and isinstance(answers := getattr(self.input, "resume", None), dict):
-        interrupt_ids().check(answers)
-    if in_workflow() and self.checkpointer and not self.is_nested and getattr(self.input, "resume", None) is not None:
-        _check_resumable(self.checkpointer, self.checkpoint_config)
+    if in_workflow() and isinstance(self.input, Command) and (answers := self.input.resume) is not None:
+        if isinstance(answers, dict):
+            interrupt_ids().check(answers)
+        if self.checkpointer and not self.is_nested:
+            _check_resumable(self.checkpointer, self.checkpoint_config)
     if in_workflow():
         await record_seed()
         # A workflow closes an abandoned stream only at its end, which is too late to save the thread.

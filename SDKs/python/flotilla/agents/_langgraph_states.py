@@ -37,7 +37,9 @@ class StateCopies:
                 each == after or all(name in each and each[name] == after.get(name) for name in changed)
                 for each in carried
             ):
-                raise WrongState(f"tool '{tool}' has changed the state in place; return a Command with the update")
+                raise WrongState(
+                    f"tool '{tool}' or parallel code has changed the state in place; return a Command with the update"
+                )
 
 
 def _is_conversation(value: object) -> bool:

@@ -37,7 +37,8 @@ def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool =
             return await list_plainly(*args, **kwargs)
         options = Options(for_model(MODEL_RETRY))
         # The default name of a local server has only its command, such as `python`.
-        identity = server.name, getattr(getattr(server, "params", None), "args", None)
+        parameters = getattr(server, "params", None) if server.name.startswith("stdio: ") else None
+        identity = server.name, getattr(parameters, "args", None)
         return [types.Tool.model_validate(each) for each in await record("mcp:tools", request, options, identity)]
 
     async def call(tool_name: str, arguments: Any, *args: Any, **kwargs: Any) -> types.CallToolResult:

@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import typing
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import ContextVar
 from typing import Any
@@ -10,13 +11,17 @@ from pydantic_ai import ModelRetry, RunContext, _output
 from pydantic_ai import durable_exec as durable
 from pydantic_ai.usage import RunUsage
 
+from .._decoding import convert, decoder, parse
+from .._encoding import encode
 from .._execution import in_workflow
 from ..errors import Unencodable
 from ._aliases import copied, first_difference
+from ._approvals import denial
 from ._calls import Options, call_tool, check_plain_call, refuse
 from ._events import ToolCall
 from ._pydantic_steps import counting
 from ._untyped import from_classes, with_classes
+from ._writers import changes_context
 
 _execute, _execute_action = _output.execute_output_function, _output.execute_choice_action
 
@@ -29,6 +34,10 @@ class Processing:
     tools: Mapping[str, Options]
     #: Returns the `ctx` for a step.
     for_step: Callable[[RunContext[Any]], RunContext[Any]]
+    #: Identifies the conversation. A text output has no call ID, and validated arguments may differ in a replay.
+    identity: Callable[[], object]
+    #: Whether workflow code may have declared the function, so that it can capture the workflow's variables.
+    is_local: bool
 
 
 processing: ContextVar[Processing | None] = ContextVar("flotilla.output_processing", default=None)
@@ -48,13 +57,21 @@ def output_functions(schema: Any) -> set[str]:
     return {_name_of(each) for each in functions if callable(each)}
 
 
-def _recorded(name: str, result: object) -> Any:
-    with contextlib.suppress(ValueError, TypeError, Unencodable):
-        if first_difference(result, from_classes(plain := with_classes(result)), name) is None:
-            return plain
+def _restored(function: object, outcome: dict[str, Any]) -> Any:
+    if "result" in outcome:
+        return from_classes(outcome["result"])
+    return convert(decoder(typing.get_type_hints(function).get("return")), outcome["annotated"])
+
+
+def _recorded(function: object, result: object) -> dict[str, Any]:
+    # Only the annotation has the arguments of a generic class.
+    for key, as_json in (("result", with_classes), ("annotated", lambda each: parse(encode(each)))):
+        with contextlib.suppress(ValueError, TypeError, NameError, Unencodable):
+            if first_difference(result, _restored(function, outcome := {key: as_json(result)}), key) is None:
+                return outcome
     raise Unencodable(
-        f"a replay cannot restore the result of output function '{name}'; return a value that comes back equal "
-        "from JSON, with classes of a module, or give the function ToolOptions(inline=True)"
+        f"a replay cannot restore the result of output function '{_name_of(function)}'; annotate its return type, "
+        "return a value that comes back equal from JSON, or give the function ToolOptions(inline=True)"
     )
 
 
@@ -65,25 +82,29 @@ async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunCo
     if not in_workflow():
         check_plain_call(name, options)
     # pydantic-ai calls the function for each chunk of a streamed output, and asks it to have no effect then.
-    if not in_workflow() or options.inline or ctx.partial_output:
+    if not in_workflow() or ctx.partial_output:
+        return await call(ctx)
+    started = ToolCall(ctx.tool_call_id or "", name, current.identity())
+    await denial(started, "inline" if options.inline else "step", writes=changes_context(function, ctx.deps))
+    if options.inline:
         return await call(ctx)
 
     async def body() -> dict[str, Any]:
         processing.set(None)
         try:
-            return {"result": _recorded(name, await call(current.for_step(ctx)))}
+            return _recorded(function, await call(current.for_step(ctx)))
         except ModelRetry as retry:
             return {"retry": retry.message}
 
-    started = ToolCall(ctx.tool_call_id or "", name, None)
-    outcome = await call_tool(started, lambda: counting(ctx, body), options, None, ctx.deps)
+    closure = function if current.is_local else None
+    outcome = await call_tool(started, lambda: counting(ctx, body), options, None, ctx.deps, closure=closure)
     if "usage_delta" in outcome:
         ctx.usage.incr(durable.JSON_CODEC.load(RunUsage, outcome["usage_delta"]))
     if "retry" in outcome:
         raise ModelRetry(outcome["retry"])
     try:
-        return from_classes(outcome["result"])
-    except (ValueError, TypeError) as error:
+        return _restored(function, outcome)
+    except (ValueError, TypeError, NameError) as error:
         refuse(f"the recorded result of output function '{name}' does not fit its class: {error}")
 
 

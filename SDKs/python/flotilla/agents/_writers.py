@@ -58,7 +58,9 @@ class _Search:
         bound = []
         if inspect.ismethod(function := _callable(function)):
             function, bound, positional = function.__func__, [function.__self__], [None, *positional]
-        if not inspect.isfunction(function := inspect.unwrap(function)):
+        if (inner := getattr(function, "__wrapped__", None)) is not None:
+            self.visit(inner, positional, named)
+        if not inspect.isfunction(function):
             return
         code = function.__code__
         cells = dict(zip(code.co_freevars, map(_content, function.__closure__ or ()), strict=True))
@@ -97,6 +99,8 @@ class _Search:
                 if (member := self._member(owner, names)) is None:
                     return _WHOLE if name in _HOLDERS else None
                 return member or name
+            case ast.Call(ast.Attribute(_, "copy" | "model_copy" | "model_dump")):
+                return None
             case (
                 ast.Call(ast.Name("cast") | ast.Attribute(_, "cast"), [_, owner])
                 | ast.Subscript(owner)
@@ -124,6 +128,10 @@ class _Search:
         is_near = getattr(callee, "__module__", "") == caller.__module__ or len(self._seen) == 1
         if (passes_parameter and is_near) or any(each is not None for each in (*positional, *named.values())):
             self.visit(callee, positional, named)
+        # `asyncio.to_thread` and its like take a function before its arguments.
+        for place, each in enumerate(call.args[:2]):
+            if any(member is not None for member in positional[place + 1 :]):
+                self.visit(_resolved(each, scope), positional[place + 1 :], named)
 
 
 def _resolved(node: ast.AST, scope: Mapping[str, object]) -> Any:
