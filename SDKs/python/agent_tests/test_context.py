@@ -4,13 +4,14 @@ import asyncio
 import collections
 import copy
 import dataclasses
-import operator
 import random
 from collections.abc import Collection
 from typing import Any
 
 import agents
 import anyio
+import httpx
+import pydantic
 import pytest
 from langchain.agents import create_agent
 from langgraph.prebuilt import ToolRuntime
@@ -21,7 +22,7 @@ import test_langgraph as graphs
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import langgraph, openai_agents
-from flotilla.agents import ToolResult
+from flotilla.agents import ToolResult, _writers
 from flotilla.pydantic_ai import Durability, ToolOptions
 from shops import SHOPS, echo, events_of, result_of, started
 
@@ -63,6 +64,13 @@ def asker(name: str, act: Any, count: int, inline: Collection[int] = (), **optio
     return lambda context: graphs.output(agent, context=context)(script)
 
 
+@pytest.fixture
+def hidden_changes(monkeypatch):
+    """Lets calls overlap, as if their source did not show their changes."""
+    monkeypatch.setattr(_writers._Search, "visit", lambda *_: None)
+
+
+@pytest.mark.usefixtures("hidden_changes")
 @pytest.mark.parametrize("name", SHOPS)
 @pytest.mark.parametrize("seed", [1])
 async def test_each_change_counts_once_in_any_order_and_after_any_crash(name: str, seed: int) -> None:
@@ -75,21 +83,15 @@ async def test_each_change_counts_once_in_any_order_and_after_any_crash(name: st
     plans = [[dice.choices(changes, k=dice.randrange(3)) for _ in range(2)] for _ in range(4)]
     gates = [asyncio.Event() for _ in plans]
 
-    def hold(basket: Basket) -> None:
+    async def act(basket: Basket, number: int) -> None:
         basket.items.append("held")
         basket.count += 1
-
-    def release(basket: Basket) -> None:
-        basket.items.remove("held")
-        basket.count -= 1
-
-    async def act(basket: Basket, number: int) -> None:
-        # The loops hide the changes from the search for writers, so that the calls overlap.
-        for half, edge in zip(plans[number], (hold, release), strict=True):
-            edge(basket)
+        for half in plans[number]:
             for change in half:
                 change(basket, number)
             await gates[number].wait()
+        basket.items.remove("held")
+        basket.count -= 1
 
     def content(basket: Basket) -> Any:
         return sorted(basket.items), {k: sorted(v) for k, v in basket.groups.items()}, basket.tags, basket.count
@@ -113,6 +115,7 @@ async def test_each_change_counts_once_in_any_order_and_after_any_crash(name: st
     assert content(seen[0]) == content(expected)
 
 
+@pytest.mark.usefixtures("hidden_changes")
 @pytest.mark.parametrize(
     ("change", "message"),
     [
@@ -128,8 +131,7 @@ async def test_each_change_counts_once_in_any_order_and_after_any_crash(name: st
 )
 async def test_changes_that_cannot_be_merged_or_recorded_are_refused(change: Any, message: str) -> None:
     async def act(basket: Basket, number: int) -> None:
-        # The search for writers cannot follow this call.
-        operator.call(change, basket)
+        change(basket)
 
     async def shop(_: str) -> None:
         await ask(Basket(["a", "b"], tags={1, 2}))
@@ -285,3 +287,62 @@ async def test_an_inline_tool_that_holds_the_lock_may_delegate_with_its_context(
     delegate = asker("openai-agents", spend, 2)
     ask = asker("openai-agents", lambda budget, _: delegate(budget), 2, inline={0, 1})
     assert await result_of(shop) == 60
+
+
+class Customer(pydantic.BaseModel):
+    is_verified: bool = pydantic.Field(False, exclude=True)
+
+
+class Login(pydantic.BaseModel):
+    token: pydantic.SecretStr = pydantic.SecretStr("old")
+
+
+@dataclasses.dataclass
+class Bill:
+    owner: str = "ada"
+
+    def __post_init__(self):
+        self.total, self.lines = 0, []
+
+
+@pytest.mark.parametrize(("kind", "name"), [(Customer, "is_verified"), (Bill, "total")])
+async def test_a_nested_attribute_that_json_lacks_cannot_be_assigned(kind, name):
+    async def act(basket, number):
+        setattr(basket.client, name, 49)
+
+    ask = asker("openai-agents", act, 1)
+    with pytest.raises(flotilla.RunFailed, match=name):
+        await result_of(lambda _: ask(Basket(client=kind())))
+
+
+@pytest.mark.parametrize(
+    ("kind", "change"),
+    [
+        (Bill, lambda bill: bill.lines.append("tea")),
+        (Login, lambda login: setattr(login, "token", pydantic.SecretStr("new"))),
+    ],
+)
+async def test_a_change_of_a_shared_part_that_json_lacks_is_reported(kind, change, caplog):
+    async def act(basket, number):
+        change(basket.client)
+
+    async def shop(_):
+        await ask(Basket(client=kind()))
+
+    ask = asker("openai-agents", act, 1)
+    await result_of(shop)
+    assert "a replay will lack that" in caplog.text
+    caplog.clear()
+
+
+async def test_an_unopened_client_may_be_the_context():
+    async def act(client, number):
+        await client.get("http://shop.invalid")
+
+    async def shop(_):
+        return (await ask(client)).output
+
+    client = httpx.AsyncClient(transport=httpx.MockTransport(lambda _: httpx.Response(200)))
+    ask = asker("pydantic-ai", act, 1)
+    assert await result_of(shop) == "Done: ok"
+    await client.aclose()

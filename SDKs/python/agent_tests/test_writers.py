@@ -5,6 +5,7 @@ import dataclasses
 import functools
 from typing import Any
 
+import pydantic_ai
 import pytest
 
 import flotilla
@@ -27,10 +28,17 @@ class Wallet:
 class Shop:
     left: int = 100
     log: list[str] = dataclasses.field(default_factory=list)
-    stock: dict[str, int] = dataclasses.field(default_factory=dict)
+    stock: dict[str, int] = dataclasses.field(default_factory=lambda: {"a": 1})
     seen: set[str] = dataclasses.field(default_factory=set)
     wallets: list[Wallet] = dataclasses.field(default_factory=lambda: [Wallet()])
     db: Any = dataclasses.field(default_factory=object)
+
+    @property
+    def room(self):
+        return 3 - len(self.log)
+
+    def record(self, text):
+        self.log.append(text)
 
     def connect(self):
         self._connection = object()
@@ -52,7 +60,7 @@ class Billing:
         self.charge(ctx.deps)
 
 
-billing = Billing()
+billing, helper = Billing(), pydantic_ai.Agent()
 
 
 def passes_the_context_to_a_service(ctx):
@@ -99,8 +107,37 @@ def checks_a_list_before_it_appends(ctx):
         ctx.deps.log.append("a")
 
 
+def checks_a_property_before_it_appends(ctx):
+    if ctx.deps.room:
+        ctx.deps.log.append("a")
+
+
+def changes_an_item_of_a_search(ctx):
+    wallet = next(each for each in ctx.deps.wallets if each.cents)
+    wallet.cents -= 1
+
+
+def changes_an_item_of_a_helper(ctx):
+    found, _ = unknown(ctx.deps)  # noqa: F821
+    found.refunds.append(sum(found.refunds))
+
+
+def changes_items_in_a_comprehension(ctx):
+    return [each.take(1) for _, each in enumerate(sorted(ctx.deps.wallets))]
+
+
+async def delegates(ctx):
+    ctx.deps.log.append(await helper.run("", deps=ctx.deps, usage=ctx.usage))
+
+
 def only_appends(ctx):
     ctx.deps.log.append(f"{ctx.deps.left}")
+    ctx.deps.record(ctx.deps.db.name)
+
+
+def changes_what_a_client_returns(ctx):
+    row = fetch(ctx.deps.db, ctx.deps.left)  # noqa: F821
+    row["stock"] = ctx.deps.stock["a"]
 
 
 def builds_its_own_values(ctx, row):
@@ -130,6 +167,10 @@ def uses_a_client(ctx):
         passes_the_context_to_a_thread,
         passes_the_frameworks_object_on,
         checks_a_list_before_it_appends,
+        checks_a_property_before_it_appends,
+        changes_an_item_of_a_search,
+        changes_an_item_of_a_helper,
+        changes_items_in_a_comprehension,
         flotilla.step(assigns),
         functools.partial(assigns),
     ],
@@ -138,7 +179,10 @@ def test_a_change_is_found_in_a_tool_its_helpers_and_the_methods_of_the_context(
     assert changes_context(function, Shop())
 
 
-@pytest.mark.parametrize("function", [only_appends, builds_its_own_values, uses_a_client, print, None])
+@pytest.mark.parametrize(
+    "function",
+    [only_appends, delegates, changes_what_a_client_returns, builds_its_own_values, uses_a_client, print, None],
+)
 def test_other_tools_stay_parallel(function):
     assert not changes_context(function, Shop())
 

@@ -46,7 +46,7 @@ from .agents._calls import (
 )
 from .agents._context import encoded_members, own_context, unchangeable
 from .agents._langgraph_hooks import discard
-from .agents._langgraph_nodes import keeping_captures, once
+from .agents._langgraph_nodes import keeping_changes, once
 from .agents._langgraph_repeats import RUNTIME, check_start, node_of, running_node
 from .agents._langgraph_results import class_name, dump, load, shown_of
 from .agents._langgraph_states import StateCopies
@@ -62,7 +62,7 @@ __all__ = ["checkpointer", "model", "tool"]
 M = TypeVar("M", bound=BaseChatModel)
 
 _INPUTS = ("human", "user", "tool")
-_INTERNAL = ("__pregel", "checkpoint_")
+_INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 
 _langgraph_hooks.install()
 _langgraph_ids.install()
@@ -217,6 +217,8 @@ def tool(
 ) -> BaseTool: ...
 @overload
 def tool(
+    name: str | None = None,
+    /,
     *,
     retry: Retry | None = None,
     at_most_once: bool = False,
@@ -239,6 +241,8 @@ def tool(
     """Returns a tool whose calls are steps. An `inline` tool is workflow code, and may wait or call `interrupt`."""
     options = Options(retry, at_most_once, inline, stream)
     wrap = functools.partial(_durable_tool, options, needs_approval, approval_timeout)
+    if isinstance(inner, str):
+        return lambda function: wrap(tools.tool(inner)(function))
     return wrap if inner is None else wrap(inner)
 
 
@@ -253,7 +257,7 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         check_no_options(inner.name, options, needs_approval, timeout)
         return inner
     function = getattr(inner, "coroutine", None) or getattr(inner, "func", None)
-    options, closure = options.around(function), function if in_workflow() else None
+    options, is_local = options.around(function), in_workflow()
     base = type(inner)
     is_blocking = base._arun is BaseTool._arun or getattr(inner, "coroutine", True) is None
 
@@ -295,11 +299,13 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         identity = digest([call, injected, {} if call.call_id else _own_settings(config)])
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
+        source = function or (self._run if is_blocking else self._arun)
+        closure = source if is_local else None
+
         async def start(counting: Any) -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
             decision = "invalid" if arguments is None else "inline" if options.inline else "step"
-            source = function or (self._run if is_blocking else self._arun)
-            denied = await denial(call, decision, writes=changes_context(source, _context_of(config)))
+            denied = await denial(call, decision, writes=changes_context(source, _context_of(config, tool_input)))
             if denied is not None:
                 return _Denied(denied)
             if options.at_most_once:
@@ -316,7 +322,7 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         if answer is None or answer.approved:
             # Other injected data make another call, which must not take the place of an at-most-once one.
             key, detail = (digest(call), identity) if options.at_most_once else (identity, "")
-            with keeping_captures(node, call.name, identity, closure if options.inline else None):
+            with keeping_changes(node, call.name, identity, closure if options.inline else None, _context_of(config)):
                 outcome = await once(config, "tool", key, start, not options.at_most_once, detail, call.name)
             answer = outcome.answer if isinstance(outcome, _Denied) else None
         if answer is not None:
@@ -359,8 +365,10 @@ def _arguments(tool: BaseTool, input: Any, call: ToolCall) -> dict[str, Any] | N
     return tool._filter_injected_args(valid) if isinstance(valid, dict) and isinstance(input, dict) else {}
 
 
-def _context_of(config: Any) -> object:
-    return getattr(config["configurable"].get(RUNTIME), "context", None)
+def _context_of(config: Any, input: object = None) -> object:
+    """Middleware may give a tool another context than that of its graph."""
+    given = [each for each in input.values() if isinstance(each, ToolRuntime)] if isinstance(input, dict) else []
+    return getattr(given[0] if given else config["configurable"].get(RUNTIME), "context", None)
 
 
 async def _call(
@@ -372,31 +380,40 @@ async def _call(
     closure: object,
     injected: object,
 ) -> Any:
-    context = _context_of(config)
+    context = _context_of(config, input)
     if options.inline:
         body = functools.partial(execute, input, config=config)
         return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))
 
     async def invoke() -> Any:
-        detached, given = _detach(config), input
-        own, states = own_context.get(), StateCopies()
-        settings = {name: item for name, item in detached["configurable"].items() if name != RUNTIME}
-        settings, check_settings = unchangeable(settings, "the config", "keep that in the graph's context")
-        detached["configurable"].update(settings)
+        given, own, states, checks = input, own_context.get(), StateCopies(), []
+
+        def protected(value: object, name: str, remedy: str) -> Any:
+            copy, check = unchangeable(value, name, remedy)
+            checks.append(check)
+            return copy
+
+        def for_step(config: Any) -> Any:
+            settings = (detached := _detach(config))["configurable"]
+            runtime = settings.pop(RUNTIME, None)
+            settings.update(protected(settings, "the config", "keep that in the graph's context"))
+            if runtime is not None:
+                is_own = runtime.context is context
+                other = own if is_own else protected(runtime.context, "the graph's context", "use the tool's runtime")
+                settings[RUNTIME] = runtime.override(context=other)
+            return detached
 
         def argument(name: str, item: Any) -> Any:
             if isinstance(item, ToolRuntime):
-                state = states.of(item.state)
-                return dataclasses.replace(item, config=detached, context=own, state=state, stream_writer=discard)
+                state, settings = states.of(item.state), for_step(item.config)
+                return dataclasses.replace(item, config=settings, context=own, state=state, stream_writer=discard)
             is_injected = isinstance(call.arguments, dict) and name not in call.arguments
             return states.of(item) if is_injected else copied(item, {})
 
-        if runtime := detached["configurable"].get(RUNTIME):
-            detached["configurable"][RUNTIME] = runtime.override(context=own)
         if isinstance(input, dict):
             given = {name: argument(name, item) for name, item in input.items()}
         try:
-            result = await execute(given, config=detached, callbacks=None)
+            result = await execute(given, config=for_step(config), callbacks=None)
         except (KeyError, GraphBubbleUp) as error:
             if isinstance(error, GraphBubbleUp) or "__pregel" in str(error):
                 raise WrongState(
@@ -404,7 +421,8 @@ async def _call(
                 ) from None
             raise
         states.check(call.name, result)
-        check_settings()
+        for check in checks:
+            check()
         return dump(result)
 
     return await call_tool(

@@ -41,6 +41,13 @@ def attributes_of(value: object) -> dict[str, Any]:
     return held
 
 
+def _is_recorded(container: object, name: str) -> bool:
+    if isinstance(container, BaseModel):
+        field = type(container).model_fields.get(name)
+        return not field.exclude if field else name in (container.model_extra or ())
+    return name in getattr(container, "__dataclass_fields__", ())
+
+
 def _walk(value: object, path: str, ancestors: tuple[int, ...] = ()) -> Iterator[tuple[str, object]]:
     if id(value) not in ancestors and (parts := parts_of(value)) is not None:
         yield path, value
@@ -68,13 +75,13 @@ class Aliases:
         """Whether a value is the container that was at a path."""
         return value is not None and self.at(path) is value
 
-    def private_members(self) -> dict[str, object]:
-        """Returns those of the containers by path, as they are now."""
+    def unrecorded_members(self) -> dict[str, object]:
+        """Returns the attributes of the containers that JSON lacks, by path, as they are now."""
         return {
             f"{path}/{name}": item
             for path, each in self._objects.items()
             for name, item in attributes_of(each).items()
-            if name.startswith("_") and name not in (parts_of(each) or ())
+            if not _is_recorded(each, name)
         }
 
     def moves(self, members: dict[str, Any]) -> dict[str, dict[str, str | None]]:

@@ -21,7 +21,7 @@ from ._context import Changes, lock_holders, lock_of, lost, watching_captures
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed
-from ._replay import digest
+from ._replay import digest, settled
 from ._retries import retry_after
 
 Body = Callable[[], Awaitable[Any]]
@@ -263,6 +263,8 @@ async def call_tool(
             has_to_wait = lock is not None and lock.locked()
             async with lock or contextlib.nullcontext():
                 if has_to_wait:
+                    # The hooks after the previous call may change the context too.
+                    await settled()
                     proceed()
                 if options.inline and lock is not None:
                     lock_holders.set((*lock_holders.get(), lock))

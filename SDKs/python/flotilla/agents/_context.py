@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
 
-from pydantic import BaseModel
+from pydantic import BaseModel, SecretStr
 
 from .._decoding import convert, decoder, parse
 from .._differences import walk
@@ -21,7 +21,7 @@ from .._encoding import encode, warn
 from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases, attributes_of, copied
+from ._aliases import Aliases, attributes_of, copied, parts_of
 from ._merges import MISSING, Merge, conflict
 from ._replay import local
 from ._untyped import from_classes, with_classes
@@ -74,15 +74,21 @@ def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
     return encoded
 
 
-def _shared_data(context: Any, names: list[str]) -> dict[str, bytes]:
-    """Returns the JSON of the private members, and of the public data in members that are shared."""
+def _revealed(members: dict[Any, Any]) -> dict[str, bytes]:
+    """Includes secrets, which have no JSON, for a comparison within this process."""
+    secrets = {name: each.get_secret_value() for name, each in members.items() if isinstance(each, SecretStr)}
+    return encoded_members(members | secrets)
+
+
+def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> dict[str, bytes]:
+    """Returns the JSON of the unrecorded members, and of the public data in members that are shared."""
     data: dict[str, bytes] = {}
     copies = {id(item) for name, item in public_members(context).items() if name in names}
-    for name, item in _attributes(context).items():
+    for name, item in () if _is_client(context) else (_attributes(context) | nested).items():
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
             if id(item) not in copies:
-                data |= encoded_members({name: item}) or encoded_members(
+                data |= _revealed({name: item}) or _revealed(
                     {f"{name}.{k}": v for k, v in public_members(item).items()}
                 )
     return data
@@ -110,12 +116,19 @@ def _set_fields(context: object) -> set[str]:
     return context.model_fields_set if isinstance(context, BaseModel) else set()
 
 
+def _is_client(context: object) -> bool:
+    """Whether a context owns a resource, which a copy would close or open again."""
+    members = set(dir(type(context)))
+    can_close = members & {"close", "aclose"} and members & {"__enter__", "__aenter__"}
+    return "__del__" in members or bool(can_close and parts_of(context) is None)
+
+
 def _copy(context: Any, names: list[str]) -> Any:
     """Copies a context and the named members. A context that is itself a client is shared."""
     members = public_members(context)
     if isinstance(context, list | set):
         return copied(context, {}) if names else context
-    if hasattr(context, "__del__") or not (names or isinstance(context, dict)):
+    if _is_client(context) or not (names or isinstance(context, dict)):
         return context
     try:
         own = copy.copy(context)
@@ -169,8 +182,8 @@ class Changes:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         own_context.set(own := _copy(self._base, self._names))
         given, aliases = public_members(own), self._aliases_of(own)
-        before, attributes = encoded_members(given), _attributes(own) | aliases.private_members()
-        shared, were_set = _shared_data(own, self._names), set(_set_fields(own))
+        before, attributes = encoded_members(given), _attributes(own) | aliases.unrecorded_members()
+        shared, were_set = _shared_data(own, self._names, aliases.unrecorded_members()), set(_set_fields(own))
 
         def describe(name: str, value: object, encoded: bytes | None, moves: object) -> dict[str, Any]:
             if own is not self._context and isinstance(name, str):
@@ -192,15 +205,17 @@ class Changes:
 
         def recorded() -> dict[str, Any]:
             after = encoded_members(members := public_members(own))
-            private = (_attributes(own) | aliases.private_members()).items() if own is not self._context else ()
+            private = (_attributes(own) | aliases.unrecorded_members()).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.
             for name in encoded_members({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
                 if name not in _attributes(own) and attributes.get(name) is None:
                     warn(f"a tool has set {name} of its context, and only that call sees it; that suits a cache")
                     continue
-                raise Unencodable(f"a tool has set {name!r} of its context; a replay cannot restore a private member")
+                raise Unencodable(
+                    f"a tool has set {name!r} of its context, which a replay cannot restore; make it a public field"
+                )
             # This is no error, because the object may be a service that outlives the run.
-            for name, data in _shared_data(own, self._names).items():
+            for name, data in _shared_data(own, self._names, aliases.unrecorded_members()).items():
                 if shared.get(name, data) != data:
                     warn(
                         f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "
@@ -270,8 +285,11 @@ def lost() -> dict[str, Any]:
 
 
 def captured(function: Any) -> dict[str, bytes]:
-    """Returns the JSON of the variables that a function captures."""
+    """Returns the JSON of the variables that a function captures, or of the members of a method's object."""
     values: dict[str, bytes] = {}
+    if inspect.ismethod(function):
+        with contextlib.suppress(RuntimeError):
+            return encoded_members({f"self.{k}": item for k, item in public_members(function.__self__).items()})
     if inspect.isfunction(function := inspect.unwrap(function)):
         for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
             # The variable may be unset, or another thread may change it.

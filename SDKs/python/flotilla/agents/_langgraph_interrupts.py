@@ -1,10 +1,24 @@
-"""Records the IDs of interrupts. They derive from step numbers, which shift if a deploy adds a node or middleware."""
+"""Records what an answer to an interrupt refers to: its ID, and the calls of a review.
+
+IDs derive from step numbers, which shift if a deploy adds a node or middleware.
+"""
 
 from collections.abc import Iterable
 
+from langgraph.types import Interrupt
+
+from .._execution import required
 from ._calls import refuse
 from ._decisions import decisions
-from ._replay import local
+from ._replay import digest, local
+
+
+def _reviewed(value: object) -> str | None:
+    """Identifies the calls that `HumanInTheLoopMiddleware` asks about. Its answers match them by position."""
+    match value:
+        case {"action_requests": [*actions]}:
+            return digest([[each.get("name"), each.get("args")] for each in actions if isinstance(each, dict)])
+    return None
 
 
 class InterruptIDs:
@@ -13,18 +27,24 @@ class InterruptIDs:
     def __init__(self) -> None:
         self._own: set[str] = set()
         self._first: set[str] = set()
-        self._unrecorded: list[str] = []
+        self._unrecorded: list[Interrupt] = []
 
-    def note(self, ids: Iterable[str]) -> None:
-        """Takes the IDs of a node's interrupts."""
-        new = [each for each in ids if each not in self._own]
-        self._own.update(new)
+    def note(self, interrupts: Iterable[Interrupt]) -> None:
+        """Takes those of a node."""
+        new = [each for each in interrupts if each.id not in self._own]
+        self._own.update(each.id for each in new)
         self._unrecorded += new
 
     async def record(self) -> None:
         """Precedes each output of a graph, which may show an ID to a user."""
         while self._unrecorded:
-            self._first.add(await decisions().fixed("interrupt", self._unrecorded.pop(0)))
+            own = self._unrecorded.pop(0)
+            self._first.add(await decisions().fixed("interrupt", own.id))
+            if (calls := _reviewed(own.value)) and await decisions().fixed("review", calls) != calls:
+                required("a graph").doubt(
+                    "a review now covers other tool calls than those that its reviewer has seen; "
+                    "finish this run on the former code, or fork it from the model request that made the calls"
+                )
 
     def check(self, answered: Iterable[str]) -> None:
         """LangGraph would drop an answer to an ID that it does not know."""

@@ -20,14 +20,12 @@ from ..errors import WrongState
 from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
 from ._calls import refuse
-from ._context import captured
+from ._context import captured, encoded_members, public_members
 from ._langgraph_repeats import failed_tasks, interrupted_tasks, node_of, run_of, running_node
-from ._replay import count, local
+from ._replay import YIELDS_MAX, count, local
 
 _SCRATCHPAD = "__pregel_scratchpad"
 _COUNTERS = ("interrupt_counter", "call_counter", "subgraph_counter")
-#: Other code may keep the loop busy until a remembered call returns.
-_YIELDS_MAX = 1_000
 
 #: A call's enclosing inline tool, kind and identity, and then its occurrence.
 _Slot = tuple[tuple[Any, str, str], int]
@@ -115,7 +113,7 @@ class _Remembered:
 
     def _release(self, yields: int) -> None:
         """Waits until every branch has reached its next call."""
-        if not self._loop._ready or yields == _YIELDS_MAX:
+        if not self._loop._ready or yields == YIELDS_MAX:
             future, yields = self._waiting.pop(0)[1], 0
             if not future.done():
                 future.set_result(None)
@@ -228,22 +226,35 @@ def _noting_counters(config: Any, drawn: list[tuple[str, int]]) -> Any:
 
 
 @contextlib.contextmanager
-def keeping_captures(config: Any, name: str, identity: str, function: object) -> Iterator[None]:
-    """Encloses an inline tool's call. A node that runs again has new variables, which a remembered call skips."""
-    before, run = captured(function), run_of(config)
+def _keeping(key: object, holder: object, read: Callable[[], dict[str, bytes]], problem: str) -> Iterator[None]:
+    """Refuses another holder that lacks a change which the first has got during the block."""
+    before = read()
     yield
-    after = captured(function)
+    after = read()
     first, changed = local(
-        ("captures", run and run.task_id, identity),
-        lambda: (function, {key: data for key, data in before.items() if after.get(key) != data}),
+        key, lambda: (holder, {k: before.get(k) for k in before | after if after.get(k) != before.get(k)})
     )
-    for key, data in changed.items() if run and first is not function else ():
-        if after.get(key) == data:
+    for name, data in changed.items() if first is not holder else ():
+        if after.get(name) == data:
             with noting():
-                raise WrongState(
-                    f"a node runs again, and variable '{key}' lacks a change from the call of inline tool '{name}'; "
-                    "return that from the tool, or interrupt in a later node"
-                )
+                raise WrongState(f"a node runs again, and '{name}' lacks a change from {problem}")
+
+
+@contextlib.contextmanager
+def keeping_changes(config: Any, name: str, identity: str, function: object, context: object) -> Iterator[None]:
+    """Encloses a tool's call. A node that runs again may have new variables, which a remembered call skips."""
+    if (run := run_of(config)) is None:
+        yield
+        return
+    of_variable = f"the call of inline tool '{name}'; return that from the tool, or interrupt in a later node"
+    of_context = f"the call of tool '{name}'; pass the same context object when you resume the graph"
+    with (
+        _keeping(("captures", run.task_id, identity), function, lambda: captured(function), of_variable),
+        _keeping(
+            ("context", run.task_id, identity), context, lambda: encoded_members(public_members(context)), of_context
+        ),
+    ):
+        yield
 
 
 async def once(

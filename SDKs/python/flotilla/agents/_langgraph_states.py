@@ -56,4 +56,6 @@ def _content(state: Any) -> dict[str, bytes]:
 
 def _texts(messages: Any) -> int:
     """Stands for a conversation within this process."""
-    return hash(tuple(str(getattr(each, "content", None)) for each in messages))
+    return hash(
+        tuple(str([getattr(each, name, None) for name in ("content", "additional_kwargs")]) for each in messages)
+    )

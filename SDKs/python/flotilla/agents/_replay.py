@@ -1,5 +1,6 @@
 """State and IDs that each execution of a workflow rebuilds, in the same order."""
 
+import asyncio
 import hashlib
 import itertools
 import json
@@ -12,6 +13,9 @@ from pydantic_core import to_jsonable_python
 from .._execution import required
 
 T = TypeVar("T")
+
+#: Other code may keep the loop busy while a task waits for it to become idle.
+YIELDS_MAX = 1_000
 
 
 def local(key: object, create: Callable[[], T]) -> T:
@@ -28,6 +32,14 @@ def local(key: object, create: Callable[[], T]) -> T:
 def count(kind: str) -> int:
     """Returns how many IDs of a kind the execution has drawn before."""
     return next(local(kind, itertools.count))
+
+
+async def settled() -> None:
+    """Returns when all other tasks of the execution wait."""
+    for _ in range(YIELDS_MAX):
+        if not required("a tool")._ready:
+            return
+        await asyncio.sleep(0)
 
 
 def stable_id(kind: str) -> uuid.UUID:

@@ -1,30 +1,52 @@
 """Finds the tools whose source changes their context. Parallel copies would all pass a check of one budget.
 
-A write that this misses still raises `WrongState` if it conflicts. A wrong guess only costs parallelism.
+A wrong guess only costs parallelism, so any value that is computed from the context's data counts as a part of them.
 """
 
 import ast
+import builtins
 import collections
 import contextlib
+import enum
 import functools
 import inspect
 import linecache
+import sys
 import types
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
-from ._aliases import containers_of
+from ._aliases import containers_of, parts_of
 from ._context import encoded_members, public_members
 
 #: The attributes under which the frameworks pass a context.
 _HOLDERS = frozenset({"deps", "context"})
-_MUTATORS = frozenset(
-    {"add", "clear", "discard", "insert", "pop", "popitem", "popleft", "remove", "setdefault", "sort", "update"}
+_CHANGING_METHODS = frozenset(
+    {"add", "appendleft", "clear", "difference_update", "discard", "insert", "pop", "popitem", "popleft", "remove"}
+    | {"reverse", "setdefault", "sort", "subtract", "update"}
 )
-#: Parallel appends merge, so they matter only if the tool also reads the list.
+_CHANGING_FUNCTIONS = frozenset({"delattr", "heappop", "heappush", "insort", "setattr", "shuffle"})
+#: Parallel appends merge, so they matter only if the tool also reads data.
 _APPENDS = frozenset({"append", "extend"})
-#: In place of a member's name: the context itself.
-_WHOLE = ""
+
+
+class _Reach(enum.IntEnum):
+    """What code can change through a value."""
+
+    NOTHING = 0
+    #: A recorded container of immutable values.
+    FLAT = 1
+    DEEP = 2
+    CONTEXT = 3
+
+
+def _reach_of(value: object) -> _Reach:
+    def is_immutable(part: object) -> bool:
+        return parts_of(part) is None and type(part).__hash__ is not None
+
+    if is_immutable(value) or not encoded_members({"": value}):
+        return _Reach.NOTHING
+    return _Reach.FLAT if (parts := parts_of(value)) and all(map(is_immutable, parts.values())) else _Reach.DEEP
 
 
 @functools.lru_cache(maxsize=1024)
@@ -40,98 +62,140 @@ def _nodes(code: types.CodeType) -> list[ast.AST]:
 class _Search:
     """Follows a context through a function, its callees with dotted names, and the context's methods."""
 
-    def __init__(self, context: object) -> None:
-        self._context = context
-        self._seen: set[object] = set()
-        self.written: set[str] = set()
-        self.appended: set[str] = set()
-        self.read: set[str] = set()
+    def __init__(self, tool: object, context: object) -> None:
+        self._context, self._seen = context, set[object]()
+        self._packages = {_package_of(getattr(tool, "func", tool)), _package_of(type(context))}
+        self.writes = self.appends = self.reads = False
+
+    @functools.cached_property
+    def _members(self) -> dict[Any, _Reach]:
+        return {name: _reach_of(item) for name, item in public_members(self._context).items()}
 
     @functools.cached_property
     def _classes(self) -> set[type]:
         return {type(self._context), *map(type, containers_of(public_members(self._context)))}
 
-    def visit(self, function: Any, positional: list[str | None], named: dict[str, str | None]) -> None:
-        """Takes the member that each argument is part of."""
+    def visit(self, function: Any, positional: list[_Reach], named: dict[str, _Reach]) -> None:
+        """Takes the reach of each argument."""
         while isinstance(function, functools.partial):
-            function, positional = function.func, [*(None for _ in function.args), *positional]
+            function, positional = function.func, [*(_Reach.NOTHING for _ in function.args), *positional]
         bound = []
         if inspect.ismethod(function := _callable(function)):
-            function, bound, positional = function.__func__, [function.__self__], [None, *positional]
+            function, bound, positional = function.__func__, [function.__self__], [_Reach.NOTHING, *positional]
         if (inner := getattr(function, "__wrapped__", None)) is not None:
             self.visit(inner, positional, named)
-        if not inspect.isfunction(function):
+        if not inspect.isfunction(function) or self._is_library(function):
             return
         code = function.__code__
-        cells = dict(zip(code.co_freevars, map(_content, function.__closure__ or ()), strict=True))
-        scope = collections.ChainMap(dict(zip(code.co_varnames, bound, strict=False)), cells, function.__globals__)
-        given = dict(zip(code.co_varnames[: code.co_argcount], positional, strict=False)) | named
-        names = {name: member for name, member in given.items() if member is not None}
+        names = dict(zip(code.co_varnames[: code.co_argcount], positional, strict=False)) | named
         if (key := (function, *names.items())) in self._seen:
             return
         self._seen.add(key)
-        for node in (nodes := _nodes(code)):
-            match node:
-                case (
-                    ast.Assign([ast.Name(name), *_], value)
-                    | ast.AnnAssign(ast.Name(name), value=ast.expr() as value)
-                    | ast.NamedExpr(ast.Name(name), value)
-                    | ast.For(ast.Name(name) | ast.Tuple([*_, ast.Name(name)]), value)
-                ) if (member := self._member(value, names)) is not None:
-                    names[name] = member
-        appending = {id(node.value) for node in nodes if isinstance(node, ast.Attribute) and node.attr in _APPENDS}
+        cells = dict(zip(code.co_freevars, map(_content, function.__closure__ or ()), strict=True))
+        scope = collections.ChainMap(dict(zip(code.co_varnames, bound, strict=False)), cells, function.__globals__)
+        nodes = _nodes(code)
+        while found := {name: reach for name, reach in self._bindings(nodes, names) if reach > names.get(name, 0)}:
+            names |= found
+        callees = [node.func for node in nodes if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute)]
+        unread = {*callees, *(part for each in callees if each.attr in _APPENDS for part in _receivers(each))}
         for node in nodes:
-            if isinstance(node, ast.Call):
-                self._call(function, scope, node, names)
-            elif isinstance(node, ast.Attribute | ast.Subscript) and self._member(node.value, names) is not None:
-                member = self._member(node, names) or _WHOLE
-                if not isinstance(node.ctx, ast.Load):
-                    self.written.add(member)
-                elif self._member(node.value, names) == _WHOLE and id(node) not in appending:
-                    self.read.add(member)
+            match node:
+                case ast.Call():
+                    self._call(function, scope, node, names)
+                case ast.AugAssign(ast.Name(name)):
+                    self.writes |= bool(names.get(name))
+                case ast.Attribute(owner, name, ast.Store() | ast.Del()):
+                    self.writes |= not name.startswith("_") and bool(self._reach(owner, names))
+                case ast.Subscript(owner, _, ast.Store() | ast.Del()):
+                    self.writes |= bool(self._reach(owner, names))
+                case ast.Attribute() | ast.Subscript() | ast.Name() if node not in unread:
+                    self.reads |= self._reach(node, names) in (_Reach.FLAT, _Reach.DEEP)
 
-    def _member(self, node: ast.AST, names: dict[str, str]) -> str | None:
-        """Returns the member of the context that an expression is part of."""
+    def _is_library(self, function: types.FunctionType) -> bool:
+        """Whether a function is installed apart from the tool and the context. Frameworks are too large to search."""
+        package = _package_of(function)
+        is_installed = "-packages/" in function.__code__.co_filename or package in sys.stdlib_module_names
+        return is_installed and package not in self._packages
+
+    def _bindings(self, nodes: list[ast.AST], names: dict[str, _Reach]) -> Iterator[tuple[str, _Reach]]:
+        for node in nodes:
+            match node:
+                case ast.Assign(targets, value):
+                    pass
+                case ast.AnnAssign(target, value=ast.expr() as value) | ast.NamedExpr(target, value):
+                    targets = [target]
+                case ast.For(each, value) | ast.comprehension(each, value) | ast.withitem(value, ast.expr() as each):
+                    targets = [ast.Tuple([each])]
+                case _:
+                    continue
+            reach = self._reach(value, names)
+            for whole in targets if reach else ():
+                for part in ast.walk(whole):
+                    if isinstance(part, ast.Name) and isinstance(part.ctx, ast.Store):
+                        yield part.id, reach if part is whole else self._derived(reach)
+
+    def _derived(self, reach: _Reach) -> _Reach:
+        """Returns the reach of a value that is computed from another."""
+        has_data = reach == _Reach.DEEP or (reach == _Reach.CONTEXT and any(self._members.values()))
+        return _Reach.DEEP if has_data else _Reach.NOTHING
+
+    def _reach(self, node: ast.AST, names: dict[str, _Reach]) -> _Reach:
         match node:
             case ast.Name(name):
-                return names.get(name)
+                return names.get(name, _Reach.NOTHING)
             case ast.Attribute(owner, name) | ast.Subscript(owner, ast.Constant(str(name))):
-                if (member := self._member(owner, names)) is None:
-                    return _WHOLE if name in _HOLDERS else None
-                return member or name
-            case ast.Call(ast.Attribute(_, "copy" | "model_copy" | "model_dump")):
-                return None
-            case (
-                ast.Call(ast.Name("cast") | ast.Attribute(_, "cast"), [_, owner])
-                | ast.Subscript(owner)
-                | ast.Call(ast.Attribute(owner))
-                | ast.IfExp(_, owner)
-                | ast.BoolOp(_, [owner, *_])
-            ):
-                return self._member(owner, names)
-        return None
+                if not (reach := self._reach(owner, names)):
+                    return _Reach.CONTEXT if name in _HOLDERS else reach
+                if reach == _Reach.CONTEXT and (name in self._members or name.startswith("_")):
+                    return self._members.get(name, _Reach.NOTHING)
+                return self._derived(reach)
+            case ast.Subscript(owner):
+                return self._derived(self._reach(owner, names))
+            case ast.Compare() | ast.JoinedStr():
+                return _Reach.NOTHING
+            case ast.Call(ast.Name("cast") | ast.Attribute(_, "cast")):
+                is_alias = True
+            case _:
+                is_alias = isinstance(node, ast.IfExp | ast.BoolOp | ast.NamedExpr)
+        reach = max((self._reach(each, names) for each in ast.iter_child_nodes(node)), default=_Reach.NOTHING)
+        return reach if is_alias else self._derived(reach)
 
-    def _call(self, caller: Any, scope: Mapping[str, object], call: ast.Call, names: dict[str, str]) -> None:
-        positional = [self._member(each, names) for each in call.args]
-        named = {each.arg: self._member(each.value, names) for each in call.keywords if each.arg}
-        if isinstance(call.func, ast.Attribute) and (member := self._member(call.func.value, names)) is not None:
-            if (name := call.func.attr) in _MUTATORS | _APPENDS:
-                (self.appended if member and name in _APPENDS else self.written).add(member)
+    def _call(self, caller: Any, scope: Mapping[str, object], call: ast.Call, names: dict[str, _Reach]) -> None:
+        positional = [self._reach(each, names) for each in call.args]
+        named = {each.arg: self._reach(each.value, names) for each in call.keywords if each.arg}
+        name = getattr(call.func, "attr", getattr(call.func, "id", ""))
+        if isinstance(call.func, ast.Attribute) and (reach := self._reach(call.func.value, names)):
+            self.writes |= name in _CHANGING_METHODS
+            self.appends |= name in _APPENDS
+            self.reads |= reach == _Reach.CONTEXT and not inspect.isfunction(getattr(type(self._context), name, None))
             for kind in self._classes:
-                self.visit(inspect.getattr_static(kind, name, None), [member, *positional], named)
+                self.visit(inspect.getattr_static(kind, name, None), [reach, *positional], named)
             return
-        callee = _resolved(call.func, scope)
+        callee, given = _resolved(call.func, scope), {*positional, *named.values()}
+        self.writes |= name in _CHANGING_FUNCTIONS and any(positional[:1])
+        # A function that is chosen at run time may do anything.
+        self.writes |= callee is None and _Reach.CONTEXT in given and name not in vars(builtins)
         # A helper can reach the context only through an argument, which may be the framework's own object.
         parameters = caller.__code__.co_varnames[: caller.__code__.co_argcount + caller.__code__.co_kwonlyargcount]
         arguments = [*call.args, *(each.value for each in call.keywords)]
         passes_parameter = any(isinstance(each, ast.Name) and each.id in parameters for each in arguments)
         is_near = getattr(callee, "__module__", "") == caller.__module__ or len(self._seen) == 1
-        if (passes_parameter and is_near) or any(each is not None for each in (*positional, *named.values())):
+        if (passes_parameter and is_near) or any(given):
             self.visit(callee, positional, named)
         # `asyncio.to_thread` and its like take a function before its arguments.
         for place, each in enumerate(call.args[:2]):
-            if any(member is not None for member in positional[place + 1 :]):
+            if any(positional[place + 1 :]):
                 self.visit(_resolved(each, scope), positional[place + 1 :], named)
+
+
+def _package_of(declared: object) -> str:
+    return str(getattr(declared, "__module__", "")).partition(".")[0]
+
+
+def _receivers(node: ast.AST) -> Iterator[ast.AST]:
+    """Yields the objects on the way to a method."""
+    while isinstance(node, ast.Attribute | ast.Subscript):
+        yield (node := node.value)
 
 
 def _resolved(node: ast.AST, scope: Mapping[str, object]) -> Any:
@@ -160,9 +224,9 @@ def changes_context(function: object, context: object) -> bool:
     """Whether a tool's source changes a recorded member in a way that parallel calls must see."""
     if context is None:
         return False
-    search, members = _Search(context), public_members(context)
+    search = _Search(function, context)
     # The file may have changed since its import, and a callee may be any proxy.
     with contextlib.suppress(Exception):
         search.visit(function, [], {})
-    changed = {name for name in search.written | (search.appended & search.read) if not name.startswith("_")}
-    return any(name not in members or encoded_members({name: members[name]}) for name in changed)
+    has_deque = any(isinstance(each, collections.deque) for each in public_members(context).values())
+    return search.writes or (search.appends and (search.reads or has_deque))

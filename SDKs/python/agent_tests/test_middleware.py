@@ -1,0 +1,119 @@
+"""LangChain's middleware around durable tools."""
+
+import asyncio
+import contextlib
+import dataclasses
+
+import pytest
+from langchain.agents import create_agent, middleware
+from langgraph.prebuilt import ToolRuntime
+from langgraph.types import Command, interrupt
+
+import flotilla
+from flotilla.langgraph import checkpointer, tool
+from shops import reason_for_pause, result_of
+from test_langgraph import THREAD, chat, output
+
+pytestmark = pytest.mark.flotilla
+
+
+@dataclasses.dataclass
+class Account:
+    cents: int = 0
+
+
+@tool("buy")
+def purchase(runtime: ToolRuntime[Account]) -> str:
+    """Buys."""
+    runtime.context.cents += 100
+    return f"{runtime.context.cents} {runtime.config['configurable'].get('checkpoint_dir')}"
+
+
+async def test_a_tool_gets_the_context_and_the_config_that_middleware_gives_it():
+    @middleware.wrap_tool_call
+    async def sandbox(request, handler):
+        own, config = Account(5), request.runtime.config
+        config = config | {"configurable": config["configurable"] | {"checkpoint_dir": "sandbox"}}
+        runtime = dataclasses.replace(request.runtime, context=own, config=config)
+        result = await handler(request.override(runtime=runtime))
+        assert own.cents == 105
+        return result
+
+    async def ask(script):
+        return await output(agent, context=(account := Account()))(script), account.cents
+
+    agent = create_agent(chat(), [purchase], middleware=[sandbox])
+    assert await result_of(ask, "buy") == ["Done: 105 sandbox", 0]
+
+
+async def test_the_next_writer_sees_what_middleware_changes_after_a_call():
+    @middleware.wrap_tool_call
+    async def fee(request, handler):
+        result = await handler(request)
+        request.runtime.context.cents += 1
+        return result
+
+    async def ask(script):
+        await output(agent, context=(account := Account()))(script)
+        return account.cents
+
+    agent = create_agent(chat(), [purchase], middleware=[fee])
+    assert await result_of(ask, "buy buy buy") == 303
+
+
+@pytest.mark.parametrize("is_same", [True, False])
+async def test_a_resumed_node_needs_the_context_that_its_tool_has_changed(is_same):
+    @middleware.wrap_tool_call
+    async def review(request, handler):
+        result = await handler(request)
+        interrupt("Sure?")
+        return result
+
+    async def ask(script):
+        await output(agent, context=(account := Account()))(script)
+        await agent.ainvoke(Command(resume="yes"), THREAD, context=(account := account if is_same else Account()))
+        return account.cents
+
+    agent = create_agent(chat(), [purchase], middleware=[review], checkpointer=checkpointer())
+    with contextlib.nullcontext() if is_same else pytest.raises(flotilla.RunFailed, match="same context"):
+        assert await result_of(ask, "buy") == 100
+
+
+async def test_a_run_pauses_if_a_deploy_changes_the_calls_of_a_pending_review():
+    @tool
+    def email() -> None:
+        """Sends."""
+
+    def version(*reviewed):
+        review = middleware.HumanInTheLoopMiddleware(dict.fromkeys(reviewed, True))
+        return create_agent(chat(), [purchase, email], middleware=[review], checkpointer=checkpointer())
+
+    @flotilla.workflow
+    async def support():
+        await output(versions[0], context=Account())("buy email")
+        await flotilla.agents.approval("review")
+
+    versions = [version("buy"), version("email")]
+    async with asyncio.timeout(30), flotilla.Node([support], memory=True) as node:
+        run = await node.start(support)
+        async with contextlib.aclosing(run.stream(flotilla.agents.events)) as stream:
+            request = (await anext(stream)).value
+        await run.pause()
+        del versions[0]
+        await run.resume()
+        await flotilla.agents.answer(run, request.id, True)
+        assert "review" in await reason_for_pause(run)
+
+
+async def test_a_change_inside_a_tool_that_the_workflow_has_made_is_reported(caplog):
+    class Cart:
+        def __init__(self):
+            self.items = []
+
+        def add(self) -> None:
+            """Adds."""
+            self.items.append("tea")
+
+    await result_of(lambda script: output(create_agent(chat(), [tool(Cart().add)]))(script), "add")
+    assert "'self.items' has changed" in caplog.text
+    caplog.clear()
