@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import contextlib
 import copy
 import dataclasses
 import random
@@ -346,3 +347,20 @@ async def test_an_unopened_client_may_be_the_context():
     ask = asker("pydantic-ai", act, 1)
     assert await result_of(shop) == "Done: ok"
     await client.aclose()
+
+
+async def test_an_applications_own_context_manager_is_no_client():
+    class Session(contextlib.ExitStack):
+        pass
+
+    async def act(session, number):
+        session.count += 1
+
+    async def shop(_):
+        with Session() as session:
+            session.count = 1
+            await ask(session)
+            return session.count
+
+    ask = asker("openai-agents", act, 1)
+    assert await result_of(shop) == 2

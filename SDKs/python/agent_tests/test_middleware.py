@@ -3,15 +3,18 @@
 import asyncio
 import contextlib
 import dataclasses
+import threading
 
 import pytest
 from langchain.agents import create_agent, middleware
+from langchain_core.tools import BaseTool
+from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import ToolRuntime
 from langgraph.types import Command, interrupt
 
 import flotilla
 from flotilla.langgraph import checkpointer, tool
-from shops import reason_for_pause, result_of
+from shops import reason_for_pause, replayed_in_reverse, result_of
 from test_langgraph import THREAD, chat, output
 
 pytestmark = pytest.mark.flotilla
@@ -20,6 +23,10 @@ pytestmark = pytest.mark.flotilla
 @dataclasses.dataclass
 class Account:
     cents: int = 0
+
+
+def nothing() -> None:
+    """Does nothing."""
 
 
 @tool("buy")
@@ -117,3 +124,73 @@ async def test_a_change_inside_a_tool_that_the_workflow_has_made_is_reported(cap
     await result_of(lambda script: output(create_agent(chat(), [tool(Cart().add)]))(script), "add")
     assert "'self.items' has changed" in caplog.text
     caplog.clear()
+
+
+async def test_a_resumed_node_cannot_lose_a_change_to_the_context_of_its_middleware():
+    @middleware.wrap_tool_call
+    async def sandbox(request, handler):
+        result = await handler(request.override(runtime=dataclasses.replace(request.runtime, context=Account())))
+        interrupt("Sure?")
+        return result
+
+    async def ask(script):
+        await output(agent)(script)
+        await agent.ainvoke(Command(resume="yes"), THREAD)
+
+    agent = create_agent(chat(), [purchase], middleware=[sandbox], checkpointer=checkpointer())
+    with pytest.raises(flotilla.RunFailed, match="lacks a change"):
+        await result_of(ask, "buy")
+
+
+async def test_a_resumed_node_whose_tool_only_reads_may_get_a_new_context():
+    @tool
+    def look() -> None:
+        """Reads."""
+        assert bought.wait(30)
+
+    @middleware.wrap_tool_call
+    async def review(request, handler):
+        result = await handler(request)
+        bought.set() if request.tool_call["name"] == "buy" else interrupt("Sure?")
+        return result
+
+    async def ask(script):
+        await output(agent, context=Account())(script)
+        return len((await agent.ainvoke(Command(resume="yes"), THREAD, context=Account()))["messages"])
+
+    bought = threading.Event()
+    agent = create_agent(chat(), [purchase, look], middleware=[review], checkpointer=checkpointer())
+    assert await result_of(ask, "buy look") == 5
+
+
+async def test_a_replay_may_visit_the_reviews_of_threads_in_another_order():
+    async def ask(script):
+        thread = {"configurable": {"thread_id": script}}
+        await agent.ainvoke({"messages": [("user", script)]}, thread)
+        state = await agent.ainvoke(Command(resume={"decisions": [{"type": "approve"}]}), thread)
+        return state["messages"][-1].name or state["messages"][-2].name
+
+    review = middleware.HumanInTheLoopMiddleware({"alice": True, "bob": True})
+    tools = [tool(name)(nothing) for name in ("alice", "bob")]
+    agent = create_agent(chat(), tools, middleware=[review], checkpointer=checkpointer())
+    assert await replayed_in_reverse(ask, "alice", "bob") == {"alice": "alice", "bob": "bob"}
+
+
+async def test_an_inline_tool_may_change_its_own_field_back():
+    class Switch(BaseTool):
+        name: str = "switch"
+        description: str = "Flips."
+        is_on: bool = False
+
+        def _run(self):
+            self.is_on = not self.is_on
+            return self.is_on
+
+    async def ask(_):
+        async def node(state):
+            return {"states": [await switch.ainvoke({}), await switch.ainvoke({})]}
+
+        switch = tool(Switch(), inline=True)
+        return await StateGraph(dict).add_node(node).add_edge(START, "node").compile().ainvoke({})
+
+    assert await result_of(ask) == {"states": [True, False]}

@@ -1,7 +1,9 @@
 """pydantic-ai's output functions are steps."""
 
 import asyncio
+import contextlib
 import dataclasses
+import itertools
 import threading
 from typing import Generic, TypeVar
 
@@ -169,4 +171,29 @@ async def test_a_run_pauses_if_a_deploy_changes_whether_a_past_call_is_inline(or
         while (state := await run.describe())["status"] == "running":
             await asyncio.sleep(0.01)
     assert "inline start" in state["reason"]
+    assert effects == ["A1"]
+
+
+async def test_an_agent_that_starts_over_cannot_repeat_an_at_most_once_output_function():
+    def clock() -> str:
+        return str(next(ticks))
+
+    async def send(order: str) -> str:
+        effects.append(order)
+        return order
+
+    def audit(value):
+        raise ConnectionError
+
+    async def delegate() -> None:
+        for _ in range(2):
+            with contextlib.suppress(ConnectionError):
+                await inner.run("clock;final_result")
+
+    effects, ticks = [], itertools.count()
+    inner = shop(Durability(tools={"send": ToolOptions(at_most_once=True)}), output_type=send, tools=[clock])
+    inner.output_validator(audit)
+    outer = shop(Durability(tools={"delegate": ToolOptions(inline=True)}), tools=[delegate])
+    with pytest.raises(flotilla.RunFailed, match="cannot start over"):
+        await result_of(output(outer), "delegate")
     assert effects == ["A1"]

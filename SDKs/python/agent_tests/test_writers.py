@@ -9,6 +9,7 @@ import pydantic_ai
 import pytest
 
 import flotilla
+import test_pydantic_ai as typed
 from flotilla.agents._writers import changes_context
 from shops import SHOPS, result_of
 from test_context import asker
@@ -31,6 +32,7 @@ class Shop:
     stock: dict[str, int] = dataclasses.field(default_factory=lambda: {"a": 1})
     seen: set[str] = dataclasses.field(default_factory=set)
     wallets: list[Wallet] = dataclasses.field(default_factory=lambda: [Wallet()])
+    spare: Wallet | None = None
     db: Any = dataclasses.field(default_factory=object)
 
     @property
@@ -52,7 +54,19 @@ def note(ctx):
     ctx.deps.seen.add("a")
 
 
+def traced(function):
+    return functools.wraps(function)(lambda *args: function(*args))
+
+
 class Billing:
+    @traced
+    def traced(self, ctx):
+        self.__call__(ctx)
+
+    @flotilla.step
+    def as_step(self, ctx):
+        self.__call__(ctx)
+
     def charge(self, shop):
         shop.left -= 1
 
@@ -78,6 +92,15 @@ def charged(function):
 
 async def passes_the_context_to_a_thread(ctx):
     await asyncio.to_thread(spend, ctx.deps)
+
+
+def changes_a_member_that_is_still_none(ctx):
+    ctx.deps.spare.cents += 1
+
+
+def unpacks_a_member(ctx):
+    stock, key = ctx.deps.stock, "a"
+    stock.pop(key)
 
 
 def assigns(ctx):
@@ -163,6 +186,10 @@ def uses_a_client(ctx):
         passes_the_context_on,
         passes_the_context_to_a_service,
         billing,
+        billing.traced,
+        billing.as_step,
+        changes_a_member_that_is_still_none,
+        unpacks_a_member,
         charged(only_appends),
         passes_the_context_to_a_thread,
         passes_the_frameworks_object_on,
@@ -230,3 +257,20 @@ async def test_a_deploy_may_add_or_remove_a_tools_change(name, order):
                 await flotilla.agents.answer(run, event.value.id, True)
         await run.result()
     assert sorted(calls) == [0, 1, 2]
+
+
+async def test_the_tool_of_a_prefixed_toolset_keeps_its_options_and_is_searched():
+    @flotilla.step(at_most_once=True)
+    async def pay(ctx: pydantic_ai.RunContext[Shop]) -> None:
+        ctx.deps.left -= 1
+
+    @flotilla.step(at_most_once=True)
+    async def tip(ctx: pydantic_ai.RunContext[Shop]) -> None:
+        ctx.deps.left -= 2
+
+    async def ask(script):
+        await agent.run(script, deps=(shop := Shop()))
+        return shop.left
+
+    agent = typed.shop(toolsets=[pydantic_ai.FunctionToolset([pay, tip], id="bank").prefixed("bank")])
+    assert await result_of(ask, "bank_pay bank_tip") == 97

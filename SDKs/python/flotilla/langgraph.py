@@ -45,8 +45,9 @@ from .agents._calls import (
     request_model,
 )
 from .agents._context import encoded_members, own_context, unchangeable
+from .agents._langgraph_changes import keeping_changes
 from .agents._langgraph_hooks import discard
-from .agents._langgraph_nodes import keeping_changes, once
+from .agents._langgraph_nodes import once
 from .agents._langgraph_repeats import RUNTIME, check_start, node_of, running_node
 from .agents._langgraph_results import class_name, dump, load, shown_of
 from .agents._langgraph_states import StateCopies
@@ -242,7 +243,9 @@ def tool(
     options = Options(retry, at_most_once, inline, stream)
     wrap = functools.partial(_durable_tool, options, needs_approval, approval_timeout)
     if isinstance(inner, str):
-        return lambda function: wrap(tools.tool(inner)(function))
+        return lambda each: wrap(
+            each.model_copy(update={"name": inner}) if isinstance(each, BaseTool) else tools.tool(inner)(each)
+        )
     return wrap if inner is None else wrap(inner)
 
 
@@ -300,12 +303,12 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
         source = function or (self._run if is_blocking else self._arun)
-        closure = source if is_local else None
+        closure, context = source if is_local else None, _context_of(config, tool_input)
 
         async def start(counting: Any) -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
             decision = "invalid" if arguments is None else "inline" if options.inline else "step"
-            denied = await denial(call, decision, writes=changes_context(source, _context_of(config, tool_input)))
+            denied = await denial(call, decision, writes=changes_context(source, context))
             if denied is not None:
                 return _Denied(denied)
             if options.at_most_once:
@@ -322,7 +325,7 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         if answer is None or answer.approved:
             # Other injected data make another call, which must not take the place of an at-most-once one.
             key, detail = (digest(call), identity) if options.at_most_once else (identity, "")
-            with keeping_changes(node, call.name, identity, closure if options.inline else None, _context_of(config)):
+            with keeping_changes(node, call.name, identity, source if options.inline else None, context):
                 outcome = await once(config, "tool", key, start, not options.at_most_once, detail, call.name)
             answer = outcome.answer if isinstance(outcome, _Denied) else None
         if answer is not None:
@@ -365,7 +368,7 @@ def _arguments(tool: BaseTool, input: Any, call: ToolCall) -> dict[str, Any] | N
     return tool._filter_injected_args(valid) if isinstance(valid, dict) and isinstance(input, dict) else {}
 
 
-def _context_of(config: Any, input: object = None) -> object:
+def _context_of(config: Any, input: object) -> object:
     """Middleware may give a tool another context than that of its graph."""
     given = [each for each in input.values() if isinstance(each, ToolRuntime)] if isinstance(input, dict) else []
     return getattr(given[0] if given else config["configurable"].get(RUNTIME), "context", None)

@@ -183,7 +183,7 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
         call = await _admitted(name, ctx, "step", function := self.functions.get(name))
         if call.name != name and not self.tools.get(call.name, options).inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
-            options = self.tools.get(call.name, options)
+            options = self.tools.get(call.name, options).around(function)
         return await call_tool(call, counted, options, _shown, ctx.deps, closure=function if self.is_local else None)
 
     def execution_attempt(self) -> int:
@@ -297,8 +297,9 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             if getattr(operation, "toolset_kind", None) != "function":
                 raise InvalidInput(f"tool '{name}' cannot be inline, because its toolset may do I/O")
             return False
-        declared = getattr(tool.toolset, "tools", {}).get(name)
-        self._functions[name] = getattr(declared, "function", None)
+        # A wrapper, such as a prefixed toolset, names itself as the tool's `toolset`.
+        schema = getattr(getattr(tool, "call_func", None), "__self__", None)
+        self._functions[name] = getattr(schema, "function", None)
         return options.around(self._functions[name])
 
     def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any] | None:

@@ -8,6 +8,7 @@ import collections
 import contextlib
 import copy
 import inspect
+import sys
 import typing
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
@@ -32,6 +33,8 @@ own_context: ContextVar[Any] = ContextVar("flotilla.context")
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
 #: Whether the tool that starts in this task changes its context, according to its recorded decision.
 is_writer = ContextVar("flotilla.is_writer", default=False)
+#: Gets the names of the members that the steps of the running call change.
+changed_members: ContextVar[set[str] | None] = ContextVar("flotilla.changed_members", default=None)
 _LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore"})
 _LOCK_PACKAGES = frozenset({"asyncio", "anyio", "threading", "_thread"})
 
@@ -118,9 +121,13 @@ def _set_fields(context: object) -> set[str]:
 
 def _is_client(context: object) -> bool:
     """Whether a context owns a resource, which a copy would close or open again."""
-    members = set(dir(type(context)))
+
+    def is_installed(kind: type) -> bool:
+        return "-packages/" in (getattr(sys.modules.get(kind.__module__), "__file__", None) or "")
+
+    members = {name for kind in type(context).__mro__ if is_installed(kind) for name in vars(kind)}
     can_close = members & {"close", "aclose"} and members & {"__enter__", "__aenter__"}
-    return "__del__" in members or bool(can_close and parts_of(context) is None)
+    return hasattr(context, "__del__") or bool(can_close and parts_of(context) is None)
 
 
 def _copy(context: Any, names: list[str]) -> Any:
@@ -258,6 +265,8 @@ class Changes:
             new = from_classes(change["withClasses"]) if "withClasses" in change else new
             merge = Merge(self._aliases, moves)
             plans[name] = merge.plan(name, base.get(name, MISSING), current.get(name, MISSING), new)
+        if (names := changed_members.get()) is not None:
+            names.update(plans)
         for name, plan in plans.items():
             _assign(self._context, name, plan())
             self._versions[name] += 1

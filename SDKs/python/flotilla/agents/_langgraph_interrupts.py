@@ -27,20 +27,20 @@ class InterruptIDs:
     def __init__(self) -> None:
         self._own: set[str] = set()
         self._first: set[str] = set()
-        self._unrecorded: list[Interrupt] = []
+        self._unrecorded: list[tuple[object, Interrupt]] = []
 
-    def note(self, interrupts: Iterable[Interrupt]) -> None:
+    def note(self, thread: object, interrupts: Iterable[Interrupt]) -> None:
         """Takes those of a node."""
         new = [each for each in interrupts if each.id not in self._own]
         self._own.update(each.id for each in new)
-        self._unrecorded += new
+        self._unrecorded += [(thread, each) for each in new]
 
     async def record(self) -> None:
         """Precedes each output of a graph, which may show an ID to a user."""
         while self._unrecorded:
-            own = self._unrecorded.pop(0)
+            thread, own = self._unrecorded.pop(0)
             self._first.add(await decisions().fixed("interrupt", own.id))
-            if (calls := _reviewed(own.value)) and await decisions().fixed("review", calls) != calls:
+            if (calls := _reviewed(own.value)) and await decisions().fixed(digest(["review", thread]), calls) != calls:
                 required("a graph").doubt(
                     "a review now covers other tool calls than those that its reviewer has seen; "
                     "finish this run on the former code, or fork it from the model request that made the calls"

@@ -3,12 +3,11 @@
 import asyncio
 import bisect
 import collections
-import contextlib
 import dataclasses
 import functools
 import itertools
 import sys
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
 
@@ -20,7 +19,6 @@ from ..errors import WrongState
 from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
 from ._calls import refuse
-from ._context import captured, encoded_members, public_members
 from ._langgraph_repeats import failed_tasks, interrupted_tasks, node_of, run_of, running_node
 from ._replay import YIELDS_MAX, count, local
 
@@ -223,38 +221,6 @@ def _noting_counters(config: Any, drawn: list[tuple[str, int]]) -> Any:
     pad = config["configurable"][_SCRATCHPAD]
     noting = dataclasses.replace(pad, **{name: functools.partial(draw, name) for name in _COUNTERS})
     return config | {"configurable": config["configurable"] | {_SCRATCHPAD: noting}}
-
-
-@contextlib.contextmanager
-def _keeping(key: object, holder: object, read: Callable[[], dict[str, bytes]], problem: str) -> Iterator[None]:
-    """Refuses another holder that lacks a change which the first has got during the block."""
-    before = read()
-    yield
-    after = read()
-    first, changed = local(
-        key, lambda: (holder, {k: before.get(k) for k in before | after if after.get(k) != before.get(k)})
-    )
-    for name, data in changed.items() if first is not holder else ():
-        if after.get(name) == data:
-            with noting():
-                raise WrongState(f"a node runs again, and '{name}' lacks a change from {problem}")
-
-
-@contextlib.contextmanager
-def keeping_changes(config: Any, name: str, identity: str, function: object, context: object) -> Iterator[None]:
-    """Encloses a tool's call. A node that runs again may have new variables, which a remembered call skips."""
-    if (run := run_of(config)) is None:
-        yield
-        return
-    of_variable = f"the call of inline tool '{name}'; return that from the tool, or interrupt in a later node"
-    of_context = f"the call of tool '{name}'; pass the same context object when you resume the graph"
-    with (
-        _keeping(("captures", run.task_id, identity), function, lambda: captured(function), of_variable),
-        _keeping(
-            ("context", run.task_id, identity), context, lambda: encoded_members(public_members(context)), of_context
-        ),
-    ):
-        yield
 
 
 async def once(

@@ -20,6 +20,7 @@ from ._approvals import denial
 from ._calls import Options, call_tool, check_plain_call, refuse
 from ._events import ToolCall
 from ._pydantic_steps import counting
+from ._replay import digest
 from ._untyped import from_classes, with_classes
 from ._writers import changes_context
 
@@ -84,8 +85,12 @@ async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunCo
     # pydantic-ai calls the function for each chunk of a streamed output, and asks it to have no effect then.
     if not in_workflow() or ctx.partial_output:
         return await call(ctx)
-    started = ToolCall(ctx.tool_call_id or "", name, current.identity())
-    await denial(started, "inline" if options.inline else "step", writes=changes_context(function, ctx.deps))
+    call_id, conversation = ctx.tool_call_id or "", current.identity()
+    await denial(
+        ToolCall(call_id, name, conversation),
+        "inline" if options.inline else "step",
+        writes=changes_context(function, ctx.deps),
+    )
     if options.inline:
         return await call(ctx)
 
@@ -96,6 +101,8 @@ async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunCo
         except ModelRetry as retry:
             return {"retry": retry.message}
 
+    # An agent that starts over has another conversation, and must not repeat an at-most-once function.
+    started = ToolCall(digest([call_id, conversation]), name, None)
     closure = function if current.is_local else None
     outcome = await call_tool(started, lambda: counting(ctx, body), options, None, ctx.deps, closure=closure)
     if "usage_delta" in outcome:

@@ -16,6 +16,7 @@ import types
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from .._steps import Step
 from ._aliases import containers_of, parts_of
 from ._context import encoded_members, public_members
 
@@ -44,6 +45,9 @@ def _reach_of(value: object) -> _Reach:
     def is_immutable(part: object) -> bool:
         return parts_of(part) is None and type(part).__hash__ is not None
 
+    # An earlier call may still fill it.
+    if value is None:
+        return _Reach.DEEP
     if is_immutable(value) or not encoded_members({"": value}):
         return _Reach.NOTHING
     return _Reach.FLAT if (parts := parts_of(value)) and all(map(is_immutable, parts.values())) else _Reach.DEEP
@@ -82,8 +86,10 @@ class _Search:
         bound = []
         if inspect.ismethod(function := _callable(function)):
             function, bound, positional = function.__func__, [function.__self__], [_Reach.NOTHING, *positional]
-        if (inner := getattr(function, "__wrapped__", None)) is not None:
-            self.visit(inner, positional, named)
+        if (
+            inner := function.function if isinstance(function, Step) else getattr(function, "__wrapped__", None)
+        ) is not None:
+            self.visit(types.MethodType(inner, *bound) if bound else inner, positional[len(bound) :], named)
         if not inspect.isfunction(function) or self._is_library(function):
             return
         code = function.__code__
@@ -153,6 +159,8 @@ class _Search:
                 return self._derived(self._reach(owner, names))
             case ast.Compare() | ast.JoinedStr():
                 return _Reach.NOTHING
+            case ast.Tuple(items) | ast.List(items):
+                return _Reach.DEEP if any(self._reach(each, names) for each in items) else _Reach.NOTHING
             case ast.Call(ast.Name("cast") | ast.Attribute(_, "cast")):
                 is_alias = True
             case _:
