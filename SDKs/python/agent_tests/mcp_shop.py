@@ -1,4 +1,4 @@
-"""An MCP server on standard input, with one tool. It imports no library, so it starts quickly."""
+"""An MCP server on standard input, with a tool, a prompt and a resource. It imports no library, to start quickly."""
 
 import json
 import sys
@@ -11,6 +11,8 @@ RESULTS = {
     },
     "tools/list": {"tools": [{"name": "stock", "inputSchema": {"type": "object", "properties": {}}}]},
     "tools/call": {"content": [{"type": "text", "text": "plenty"}]},
+    "prompts/get": {"messages": [{"role": "user", "content": {"type": "text", "text": "Be kind."}}]},
+    "resources/read": {"contents": [{"uri": "shop://terms", "text": "No refunds."}]},
 }
 
 if __name__ == "__main__":

@@ -1,21 +1,28 @@
 """The approvals and the tools that a node leaves behind."""
 
 import asyncio
+import contextlib
 import dataclasses
+import http.server
 import threading
 import types
 from typing import Annotated
 
+import httpx
 import pytest
+from langchain.agents.structured_output import ToolStrategy
+from langchain_core.documents import Document
+from langchain_core.messages import ToolMessage
 from langchain_core.runnables import RunnableLambda
+from langchain_core.tools import InjectedToolCallId
 from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import InjectedState, ToolNode
-from langgraph.types import Command, RetryPolicy
+from langgraph.types import Command, RetryPolicy, Send
 
 import flotilla
 from flotilla.agents import ApprovalAnswer, approval
 from flotilla.langgraph import checkpointer, tool
-from shops import events_of, result_of, started
+from shops import events_of, reason_for_pause, refusal_of, result_of, started
 from test_langgraph import THREAD, chat, confirm, graph_with, output
 
 pytestmark = pytest.mark.flotilla
@@ -201,3 +208,70 @@ async def test_the_input_of_a_graph_may_have_a_field_named_resume():
     graph = StateGraph(Application).add_node("read", lambda state: {"resume": state.resume.upper()})
     compiled = graph.add_edge(START, "read").compile(checkpointer=flotilla.langgraph.checkpointer())
     assert await result_of(lambda _: compiled.ainvoke(Application("ada"), THREAD)) == {"resume": "ADA"}
+
+
+@pytest.mark.parametrize("is_sent", [False, True])
+async def test_a_handoff_keeps_the_artifacts_of_earlier_messages(is_sent):
+    @tool
+    def hand_off(call_id: Annotated[str, InjectedToolCallId]) -> Command:
+        """Hands off."""
+        state = {"messages": [ToolMessage("found", tool_call_id=call_id, artifact=[Document("terms")])]}
+        return Command(goto=[Send("other", state)]) if is_sent else Command(update=state)
+
+    async def ask(_):
+        command = await hand_off.ainvoke({"type": "tool_call", "id": "1", "name": "hand_off", "args": {}})
+        return (command.goto[0].arg if is_sent else command.update)["messages"][0].artifact[0].page_content
+
+    assert await result_of(ask) == "terms"
+
+
+@dataclasses.dataclass
+class Discount:
+    percent: int
+
+
+async def test_a_run_pauses_if_the_class_in_a_recorded_command_no_longer_fits(monkeypatch):
+    @tool
+    def grant() -> Command:
+        """Grants."""
+        return Command(update={"discount": Discount(50)})
+
+    async def ask(_):
+        await grant.ainvoke({})
+        await approval("end")
+
+    async with started(ask, replays=False) as run:
+        [request] = await events_of(run, flotilla.agents.ApprovalRequest, 1)
+        await run.pause()
+        monkeypatch.delitem(globals(), "Discount")
+        await run.resume()
+        with contextlib.suppress(flotilla.WrongState):
+            await flotilla.agents.answer(run, request.id, True)
+        assert "Discount" in await reason_for_pause(run)
+
+
+def test_a_schema_without_a_title_has_the_same_name_in_each_process():
+    names = [ToolStrategy({"type": kind}).schema_specs[0].name for kind in ("object", "object", "array")]
+    assert names[0] == names[1] != names[2]
+
+
+async def test_a_node_cannot_use_an_open_connection():
+    class Store(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_GET(self):
+            requests.append(self.path)
+            self.wfile.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+
+    def retrieve(state):
+        client.get(f"http://127.0.0.1:{store.server_port}")
+
+    requests, graph = [], StateGraph(dict).add_node(retrieve).add_edge(START, "retrieve").compile()
+    with http.server.HTTPServer(("127.0.0.1", 0), Store) as store:
+        (serving := threading.Thread(target=store.handle_request)).start()
+        with httpx.Client(trust_env=False) as client:
+            await asyncio.to_thread(retrieve, {})
+            chat()
+            assert "network" in await refusal_of(lambda _: graph.ainvoke({}))
+        serving.join()
+    assert len(requests) == 1

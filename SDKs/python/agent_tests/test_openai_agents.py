@@ -202,3 +202,25 @@ async def test_a_sessions_limit_bounds_what_a_turn_records(tmp_path: Path) -> No
         assert await result_of(output(shop(), session=session(opened)), "hi") == "Done: "
     finally:
         opened.close()
+
+
+async def test_the_prompts_and_resources_of_an_mcp_server_are_steps() -> None:
+    async def ask(_: str) -> list[str]:
+        prompt, resource = await mcp.get_prompt("greeting"), await mcp.read_resource("shop://terms")
+        return [prompt.messages[0].content.text, resource.contents[0].text]
+
+    async with MCPServerStdio({"command": sys.executable, "args": [mcp_shop.__file__]}) as mcp:
+        mcp_server(mcp)
+        assert await result_of(ask) == ["Be kind.", "No refunds."]
+        assert "MCP" in await refusal_of(lambda _: mcp.session.list_tools())
+        assert len(await mcp.list_tools()) == 1
+
+
+async def test_a_result_is_not_emitted_wherever_its_guardrail_is_set() -> None:
+    guards = [agents.tool_output_guardrail(lambda _: agents.ToolGuardrailFunctionOutput.reject_content("blocked"))]
+    late = tool(refund)
+    late.tool_output_guardrails = guards
+    command = {"command": sys.executable, "args": [mcp_shop.__file__]}
+    mcp = mcp_server(MCPServerStdio(command, tool_output_guardrails=guards))
+    async with mcp, started(output(shop(tools=[late], mcp_servers=[mcp])), "stock refund") as run:
+        assert [each.result for each in await events_of(run, flotilla.agents.ToolResult)] == ["", ""]

@@ -111,6 +111,11 @@ def _audit(event: str, arguments: tuple[object, ...]) -> None:
     )
 
 
+def check_request() -> None:
+    """Precedes a request of an HTTP client that raises no audit event."""
+    _audit("http.client.send", ())
+
+
 class _Filter(ctypes.Structure):
     """`flotilla_audit_filter` of flotilla.h."""
 

@@ -44,6 +44,7 @@ from .agents._calls import (
     refuse_in_step,
     request_model,
 )
+from .agents._connections import guard_connections
 from .agents._context import encoded_members, own_context, unchangeable
 from .agents._langgraph_changes import keeping_changes
 from .agents._langgraph_hooks import discard
@@ -126,6 +127,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
     """Returns a copy of a chat model whose requests are steps. Without `stream`, they emit no text."""
     if not isinstance(inner, BaseChatModel):
         raise TypeError(f"expected a chat model, not {type(inner).__name__}; wrap it before bind_tools and the like")
+    guard_connections()
     base, options = type(inner), Options(for_model(retry))
 
     async def _agenerate_with_cache(
@@ -255,6 +257,7 @@ class _Denied:
 
 
 def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | None, inner: Any) -> Any:
+    guard_connections()
     inner = inner if isinstance(inner, BaseTool) else tools.tool(inner)
     if _langgraph_hooks.DURABLE in (inner.metadata or {}):
         check_no_options(inner.name, options, needs_approval, timeout)

@@ -53,11 +53,13 @@ from .agents._calls import (
     call_tool,
     check_no_options,
     check_plain_call,
+    is_guarded,
     mark_blocking,
     refuse,
     refuse_in_step,
     request_model,
 )
+from .agents._connections import guard_connections
 from .agents._context import lock_of, own_context
 from .agents._decisions import needs_same_approvals
 from .agents._openai_mcp import DURABLE, mcp_server
@@ -202,6 +204,7 @@ def model(
 
     With `require_finish_signal`, a stream that ends without a finish reason is retried.
     """
+    guard_connections()
     return _Model(inner, Options(for_model(retry, agents.AgentsException)), stream, require_finish_signal)
 
 
@@ -399,8 +402,7 @@ def tool(
         return inner
     # A delegate makes steps of its own, and may ask for approvals.
     inline = inline or inner._is_agent_tool
-    # A guardrail sees the result only after its step.
-    options = Options(retry, at_most_once, inline, stream and not inner.tool_output_guardrails)
+    options = Options(retry, at_most_once, inline, stream)
     wrapped = copy.copy(inner)
     wrapped.on_invoke_tool = _Invoker(inner, options.around(getattr(inner, "__wrapped__", None)))
     return wrapped
@@ -423,10 +425,15 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             queue = lock_of(
                 context.context, (call.name, digest(call.arguments)) if start == "step" else None, "timeout"
             )
-    async with queue or contextlib.nullcontext():
-        return await _invoke_function_tool_with_metadata(
-            function_tool=function_tool, context=context, arguments=arguments
-        )
+    outer = is_guarded.get()
+    is_guarded.set(bool(function_tool.tool_output_guardrails))
+    try:
+        async with queue or contextlib.nullcontext():
+            return await _invoke_function_tool_with_metadata(
+                function_tool=function_tool, context=context, arguments=arguments
+            )
+    finally:
+        is_guarded.set(outer)
 
 
 vars(tool_execution)["_invoke_function_tool_with_metadata"] = _invoke_checked

@@ -38,6 +38,7 @@ from .agents._agent_runs import agent_run, interrupted
 from .agents._aliases import copied
 from .agents._approvals import approve, denial
 from .agents._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
+from .agents._connections import guard_connections
 from .agents._context import own_context, unchangeable
 from .agents._decisions import decisions
 from .agents._outputs import argument_defaults, restored, with_defaults
@@ -241,6 +242,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         name: str | None = None,
     ) -> None:
         super().__init__(models=models, event_stream_handler=event_stream_handler, name=name)
+        guard_connections()
         self._model_options = Options(for_model(retry, *durable.NON_RETRYABLE_ERRORS, but=(ModelEmptyResponseError,)))
         self._streams, self._tools = stream, dict(tools or {})
         self._requires_finish = require_finish_signal

@@ -32,6 +32,8 @@ _SHOWN_MAX = 2_000
 _RECANCEL_SECONDS = 0.5
 #: Those of the delegates in a tool's step, which their framework may turn into text.
 _refusals: ContextVar[list[WrongState]] = ContextVar("flotilla.refusals")
+#: Whether a guardrail will check the running tool's result, which it sees only after the step.
+is_guarded = ContextVar("flotilla.is_guarded", default=False)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -243,7 +245,7 @@ async def call_tool(
     """
     identity = call.call_id if has_stable_id else "", digest([call.arguments, hidden] if hidden else call.arguments)
     likeness = call.name, identity if call.arguments is None else identity[1]
-    if not options.stream:
+    if not (shows_data := options.stream and not is_guarded.get()):
         call = dataclasses.replace(call, arguments=None)
     elif len(arguments := _text(call.arguments)) > _SHOWN_MAX or has_large_number(call.arguments):
         call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
@@ -254,7 +256,7 @@ async def call_tool(
         with watching_captures(call.name, closure):
             result = await body()
         if show and (shown := show(result)):
-            text = _text(shown[0])[:_SHOWN_MAX] if options.stream else ""
+            text = _text(shown[0])[:_SHOWN_MAX] if shows_data else ""
             await events.emit(ToolResult(call.call_id, call.name, text, shown[1]))
         return result
 

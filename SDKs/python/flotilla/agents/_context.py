@@ -206,8 +206,8 @@ class Changes:
                         _warn_of_losses(name, value, back)
                         return change | {"withClasses": plain, "moves": moves}
             raise Unencodable(
-                f"a tool has changed {name!r} of its context to a value that a replay cannot restore; use a "
-                "dataclass as the context, and values that come back equal from JSON, with classes of a module"
+                f"a tool has changed {name!r} of its context to a value that a replay cannot restore; a changed "
+                "member must come back equal from JSON, with classes of a module, and the context must be no client"
             )
 
         def recorded() -> dict[str, Any]:

@@ -152,7 +152,8 @@ class Decisions:
 def _difference(call: ToolCall, recorded: str, wanted: str) -> str:
     return (
         f"for a call of tool '{call.name}', the history has {_MEANINGS[recorded]}, and this code has "
-        f"{_MEANINGS[wanted]}: the tool, its schema, its options or a guardrail has changed"
+        f"{_MEANINGS[wanted]}: the tool, its schema, its options or a guardrail has changed, or a validator "
+        "reads the clock"
     )
 
 

@@ -90,6 +90,18 @@ def _refuse_command(_: object) -> NoReturn:
     raise Unencodable("a Command cannot be recorded; call the step from an async node, and build the Command there")
 
 
+def _name_schemas(spec: Any) -> None:
+    """LangChain draws the tool's name for a schema without a title, so that another process would not know it."""
+    create = spec.__init__
+
+    def create_named(self: Any, schema: Any, *, name: str | None = None, **options: Any) -> None:
+        create(self, schema, name=name, **options)
+        if not name and self.name.startswith("response_format_") and self.name != self.json_schema.get("title"):
+            self.name = f"response_format_{digest(self.json_schema)[:4]}"
+
+    spec.__init__ = create_named
+
+
 def install() -> None:
     """Sets the hooks."""
     converter(Command, encode=_refuse_command, decode=_refuse_command)
@@ -106,3 +118,4 @@ def install() -> None:
             return plain(func, _model_node(afunc) if is_model else afunc, **options)
 
         factory["RunnableCallable"] = runnable
+        _name_schemas(vars(importlib.import_module("langchain.agents.structured_output"))["_SchemaSpec"])

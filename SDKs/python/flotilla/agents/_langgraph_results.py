@@ -1,15 +1,21 @@
 """Records the results of LangChain's tools."""
 
 import base64
+import copy
+from collections.abc import Callable
 from typing import Any
 
+import ormsgpack
 from langchain_core.messages import ToolMessage, message_to_dict, messages_from_dict
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
-from langgraph.types import Command
+from langgraph.types import Command, Send
+from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
+from .._execution import in_workflow
 from ..errors import Unencodable
-from ._aliases import first_difference
+from ._aliases import fill, first_difference, parts_of
+from ._calls import refuse
 
 _SERIALIZER = JsonPlusSerializer()
 
@@ -29,13 +35,33 @@ def shown_of(result: object) -> tuple[object, bool]:
     return result if isinstance(result, str) else class_name(result), False
 
 
+def _with_messages(value: Any, change: Callable[[ToolMessage], ToolMessage]) -> Any:
+    """Returns a copy of a result in which each tool's message is changed."""
+    if isinstance(value, ToolMessage):
+        return change(value)
+    if isinstance(value, Send):
+        (own := copy.copy(value)).arg = _with_messages(value.arg, change)
+        return own
+    if isinstance(value, BaseModel | set) or not (parts := parts_of(value)):
+        return value
+    return fill(copy.copy(value), {key: _with_messages(item, change) for key, item in parts.items()}, value)
+
+
 def dump(result: object) -> Any:
     """A plain message stays readable. Commands and artifacts need LangGraph's own format to keep their types."""
-    if isinstance(result, ToolMessage) and result.artifact is None:
-        return to_jsonable_python(message_to_dict(result))
-    if isinstance(result, ToolMessage):
+    artifacts: list[Any] = []
+
+    def without_artifact(message: ToolMessage) -> ToolMessage:
         # Inside its message, an artifact's models would become dicts.
-        return dump(result.model_copy(update={"artifact": None})) | {"artifact": dump(result.artifact)}
+        artifacts.append(None if message.artifact is None else dump(message.artifact))
+        return message.model_copy(update={"artifact": None})
+
+    bare = _with_messages(result, without_artifact)
+    recorded = to_jsonable_python(message_to_dict(bare)) if isinstance(bare, ToolMessage) else _serialized(bare)
+    return recorded | ({"artifacts": artifacts} if any(artifacts) else {})
+
+
+def _serialized(result: object) -> dict[str, Any]:
     try:
         kind, data = _SERIALIZER.dumps_typed(result)
     except TypeError as error:
@@ -45,9 +71,28 @@ def dump(result: object) -> Any:
     return {"format": kind, "data": base64.b64encode(data).decode()}
 
 
+def _check_classes(data: bytes) -> Any:
+    """LangGraph returns an object's raw data if its class is missing or does not fit. Returns the outline of `data`."""
+    objects: list[tuple[int, bytes]] = []
+    outline = ormsgpack.unpackb(data, ext_hook=lambda *each: objects.append(each), option=ormsgpack.OPT_NON_STR_KEYS)
+    for code, inner in objects:
+        described, value = _check_classes(inner), _SERIALIZER._unpack_ext_hook(code, inner)
+        lacks_field = isinstance(value, BaseModel) and not type(value).model_fields.keys() <= vars(value).keys()
+        if lacks_field or type(value) in (dict, list, str, int, float):
+            refuse(f"a tool's recorded result has a {described[0]}.{described[1]}, which this code lacks or rejects")
+    return outline
+
+
 def load(recorded: dict[str, Any]) -> Any:
     """Undoes `dump`."""
-    if "format" in recorded:
-        return _SERIALIZER.loads_typed((recorded["format"], base64.b64decode(recorded["data"])))
-    message = messages_from_dict([recorded])[0]
-    return message.model_copy(update={"artifact": load(recorded["artifact"])}) if "artifact" in recorded else message
+    if "format" not in recorded:
+        bare = messages_from_dict([recorded])[0]
+    else:
+        data = base64.b64decode(recorded["data"])
+        if recorded["format"] == "msgpack" and in_workflow():
+            _check_classes(data)
+        bare = _SERIALIZER.loads_typed((recorded["format"], data))
+    if "artifacts" not in recorded:
+        return bare
+    artifacts = (each and load(each) for each in recorded["artifacts"])
+    return _with_messages(bare, lambda message: message.model_copy(update={"artifact": next(artifacts)}))

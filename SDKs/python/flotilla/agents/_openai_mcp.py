@@ -1,8 +1,11 @@
 """The MCP servers of the OpenAI Agents SDK."""
 
+import functools
+from collections.abc import Callable
 from typing import Any, TypeVar
 
 from agents.mcp import MCPServer
+from pydantic import TypeAdapter
 from pydantic_core import to_jsonable_python
 
 from .._execution import in_workflow
@@ -11,8 +14,9 @@ from .._workflows import current_run
 from ..errors import InvalidInput
 from ._agent_runs import interrupted
 from ._calls import Options, call_tool, check_plain_call, record
+from ._connections import guard_connections
 from ._events import ToolCall
-from ._replay import count
+from ._replay import count, digest
 from ._retries import MODEL_RETRY, for_model
 
 S = TypeVar("S", bound=MCPServer)
@@ -20,26 +24,38 @@ S = TypeVar("S", bound=MCPServer)
 #: The attribute that marks a wrapped server.
 DURABLE = "_flotilla_is_durable"
 
+_adapter = functools.cache(TypeAdapter[Any])
 
-def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool = False, stream: bool = True) -> S:
-    """Makes steps of a server's tool lists and tool calls, and returns it. Connect it outside the workflow."""
-    from mcp import types
 
-    if at_most_once and getattr(server, "max_retry_attempts", 0) != 0:
-        raise InvalidInput("an at-most-once MCP server must not repeat calls itself; set max_retry_attempts=0")
-    list_plainly, call_plainly = server.list_tools, server.call_tool
+def _recorded(server: MCPServer, method: str, kind: Any) -> Callable[..., Any]:
+    """Returns a method that only reads, as a step."""
+    plain = getattr(server, method)
 
-    async def list_tools(*args: Any, **kwargs: Any) -> list[types.Tool]:
+    async def read(*args: Any, **kwargs: Any) -> Any:
         async def request() -> Any:
-            return to_jsonable_python(await list_plainly(*args, **kwargs))
+            return to_jsonable_python(await plain(*args, **kwargs))
 
         if not in_workflow():
-            return await list_plainly(*args, **kwargs)
-        options = Options(for_model(MODEL_RETRY))
+            return await plain(*args, **kwargs)
         # The default name of a local server has only its command, such as `python`.
         parameters = getattr(server, "params", None) if server.name.startswith("stdio: ") else None
-        identity = server.name, getattr(parameters, "args", None)
-        return [types.Tool.model_validate(each) for each in await record("mcp:tools", request, options, identity)]
+        # The SDK passes the agent and its context to `list_tools`.
+        subject = None if method == "list_tools" else digest([args, kwargs])
+        identity = server.name, getattr(parameters, "args", None), subject
+        recorded = await record(f"mcp:{method.partition('_')[2]}", request, Options(for_model(MODEL_RETRY)), identity)
+        return _adapter(kind).validate_python(recorded)
+
+    return read
+
+
+def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool = False, stream: bool = True) -> S:
+    """Makes steps of a server's requests, and returns it. Connect it outside the workflow."""
+    from mcp import types
+
+    guard_connections()
+    if at_most_once and getattr(server, "max_retry_attempts", 0) != 0:
+        raise InvalidInput("an at-most-once MCP server must not repeat calls itself; set max_retry_attempts=0")
+    call_plainly = server.call_tool
 
     async def call(tool_name: str, arguments: Any, *args: Any, **kwargs: Any) -> types.CallToolResult:
         async def request() -> Any:
@@ -67,5 +83,14 @@ def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool =
         )
         return types.CallToolResult.model_validate(result)
 
-    vars(server).update({"list_tools": list_tools, "call_tool": call, DURABLE: True})
+    reads = {
+        "list_tools": list[types.Tool],
+        "list_prompts": types.ListPromptsResult,
+        "get_prompt": types.GetPromptResult,
+        "list_resources": types.ListResourcesResult,
+        "list_resource_templates": types.ListResourceTemplatesResult,
+        "read_resource": types.ReadResourceResult,
+    }
+    vars(server).update({name: _recorded(server, name, kind) for name, kind in reads.items() if hasattr(server, name)})
+    vars(server).update({"call_tool": call, DURABLE: True})
     return server
