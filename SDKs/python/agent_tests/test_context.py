@@ -349,16 +349,19 @@ async def test_an_unopened_client_may_be_the_context():
     await client.aclose()
 
 
-async def test_an_applications_own_context_manager_is_no_client():
-    class Session(contextlib.ExitStack):
-        pass
+async def test_a_dataclass_that_can_be_closed_is_no_client():
+    @dataclasses.dataclass
+    class Session(contextlib.nullcontext):
+        count: int = 1
+        enter_result: None = None
+
+        def close(self): ...
 
     async def act(session, number):
         session.count += 1
 
     async def shop(_):
-        with Session() as session:
-            session.count = 1
+        with (session := Session()):
             await ask(session)
             return session.count
 

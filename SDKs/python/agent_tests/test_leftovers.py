@@ -9,6 +9,7 @@ import types
 from typing import Annotated
 
 import httpx
+import pydantic
 import pytest
 from langchain.agents.structured_output import ToolStrategy
 from langchain_core.documents import Document
@@ -225,16 +226,29 @@ async def test_a_handoff_keeps_the_artifacts_of_earlier_messages(is_sent):
     assert await result_of(ask) == "terms"
 
 
-@dataclasses.dataclass
-class Discount:
-    percent: int
+async def test_a_cyclic_artifact_does_not_repeat_its_tool():
+    @tool(retry=flotilla.Retry(3))
+    def crawl() -> Command:
+        """Crawls."""
+        pages.append(pages)
+        return Command(update={"pages": pages})
+
+    pages = []
+    with pytest.raises(flotilla.RunFailed, match="cannot be recorded"):
+        await result_of(lambda _: crawl.ainvoke({}))
+    assert len(pages) == 1
 
 
-async def test_a_run_pauses_if_the_class_in_a_recorded_command_no_longer_fits(monkeypatch):
+class Discount(pydantic.BaseModel):
+    percent: str
+
+
+@pytest.mark.parametrize("deployed", [None, pydantic.create_model("Discount", percent=(int, ...))])
+async def test_a_run_pauses_if_the_class_in_a_recorded_command_does_not_fit(monkeypatch, deployed):
     @tool
     def grant() -> Command:
         """Grants."""
-        return Command(update={"discount": Discount(50)})
+        return Command(update={"discount": Discount(percent="half")})
 
     async def ask(_):
         await grant.ainvoke({})
@@ -243,7 +257,7 @@ async def test_a_run_pauses_if_the_class_in_a_recorded_command_no_longer_fits(mo
     async with started(ask, replays=False) as run:
         [request] = await events_of(run, flotilla.agents.ApprovalRequest, 1)
         await run.pause()
-        monkeypatch.delitem(globals(), "Discount")
+        monkeypatch.setitem(globals(), "Discount", deployed)
         await run.resume()
         with contextlib.suppress(flotilla.WrongState):
             await flotilla.agents.answer(run, request.id, True)

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import dataclasses
 import threading
+import uuid
 
 import pytest
 from langchain.agents import create_agent, middleware
@@ -68,8 +69,11 @@ async def test_the_next_writer_sees_what_middleware_changes_after_a_call():
     assert await result_of(ask, "buy buy buy") == 303
 
 
-@pytest.mark.parametrize("is_same", [True, False])
-async def test_a_resumed_node_needs_the_context_that_its_tool_has_changed(is_same):
+@pytest.mark.parametrize(
+    ("resumed", "cents"),
+    [(lambda old: old, 100), (lambda old: Account(old.cents + 1), 101), (lambda _: Account(), None)],
+)
+async def test_a_resumed_node_needs_a_context_with_the_change_of_its_tool(resumed, cents):
     @middleware.wrap_tool_call
     async def review(request, handler):
         result = await handler(request)
@@ -78,12 +82,12 @@ async def test_a_resumed_node_needs_the_context_that_its_tool_has_changed(is_sam
 
     async def ask(script):
         await output(agent, context=(account := Account()))(script)
-        await agent.ainvoke(Command(resume="yes"), THREAD, context=(account := account if is_same else Account()))
+        await agent.ainvoke(Command(resume="yes"), THREAD, context=(account := resumed(account)))
         return account.cents
 
     agent = create_agent(chat(), [purchase], middleware=[review], checkpointer=checkpointer())
-    with contextlib.nullcontext() if is_same else pytest.raises(flotilla.RunFailed, match="same context"):
-        assert await result_of(ask, "buy") == 100
+    with contextlib.nullcontext() if cents else pytest.raises(flotilla.RunFailed, match="same context"):
+        assert await result_of(ask, "buy") == cents
 
 
 async def test_a_run_pauses_if_a_deploy_changes_the_calls_of_a_pending_review():
@@ -97,7 +101,7 @@ async def test_a_run_pauses_if_a_deploy_changes_the_calls_of_a_pending_review():
 
     @flotilla.workflow
     async def support():
-        await output(versions[0], context=Account())("buy email")
+        await versions[0].ainvoke({"messages": [("user", "buy email")]}, {"configurable": {"thread_id": uuid.uuid4()}})
         await flotilla.agents.approval("review")
 
     versions = [version("buy"), version("email")]

@@ -2,6 +2,7 @@
 
 import sys
 import types
+import unittest.mock
 from pathlib import Path
 from typing import Any
 
@@ -210,8 +211,12 @@ async def test_the_prompts_and_resources_of_an_mcp_server_are_steps() -> None:
         return [prompt.messages[0].content.text, resource.contents[0].text]
 
     async with MCPServerStdio({"command": sys.executable, "args": [mcp_shop.__file__]}) as mcp:
-        mcp_server(mcp)
+        mcp_server(mcp).session.list_prompts = unittest.mock.Mock(wraps=mcp.session.list_prompts)
         assert await result_of(ask) == ["Be kind.", "No refunds."]
+        async with started(lambda _: mcp.list_prompts()) as run:
+            with pytest.raises(flotilla.RunFailed, match="Method not found"):
+                await run.result()
+        assert mcp.session.list_prompts.call_count == 1
         assert "MCP" in await refusal_of(lambda _: mcp.session.list_tools())
         assert len(await mcp.list_tools()) == 1
 

@@ -174,7 +174,8 @@ async def test_a_run_pauses_if_a_deploy_changes_whether_a_past_call_is_inline(or
     assert effects == ["A1"]
 
 
-async def test_an_agent_that_starts_over_cannot_repeat_an_at_most_once_output_function():
+@pytest.mark.parametrize("second", ["clock;final_result", "final_result"])
+async def test_an_at_most_once_output_function_is_refused_only_if_its_agent_starts_over(second):
     def clock() -> str:
         return str(next(ticks))
 
@@ -186,14 +187,14 @@ async def test_an_agent_that_starts_over_cannot_repeat_an_at_most_once_output_fu
         raise ConnectionError
 
     async def delegate() -> None:
-        for _ in range(2):
+        for prompt in (first, second):
             with contextlib.suppress(ConnectionError):
-                await inner.run("clock;final_result")
+                await inner.run(prompt)
 
-    effects, ticks = [], itertools.count()
+    effects, ticks, first = [], itertools.count(), "clock;final_result"
     inner = shop(Durability(tools={"send": ToolOptions(at_most_once=True)}), output_type=send, tools=[clock])
     inner.output_validator(audit)
     outer = shop(Durability(tools={"delegate": ToolOptions(inline=True)}), tools=[delegate])
-    with pytest.raises(flotilla.RunFailed, match="cannot start over"):
+    with pytest.raises(flotilla.RunFailed, match="cannot start over") if second == first else contextlib.nullcontext():
         await result_of(output(outer), "delegate")
-    assert effects == ["A1"]
+    assert len(effects) == len({first, second})

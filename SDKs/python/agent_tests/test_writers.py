@@ -155,6 +155,7 @@ async def delegates(ctx):
 
 def only_appends(ctx):
     ctx.deps.log.append(f"{ctx.deps.left}")
+    ctx.deps.log.append(ctx.deps.spare)
     ctx.deps.record(ctx.deps.db.name)
 
 

@@ -244,7 +244,6 @@ async def call_tool(
     `hidden` has the arguments that readers do not see.
     """
     identity = call.call_id if has_stable_id else "", digest([call.arguments, hidden] if hidden else call.arguments)
-    likeness = call.name, identity if call.arguments is None else identity[1]
     if not (shows_data := options.stream and not is_guarded.get()):
         call = dataclasses.replace(call, arguments=None)
     elif len(arguments := _text(call.arguments)) > _SHOWN_MAX or has_large_number(call.arguments):
@@ -262,7 +261,7 @@ async def call_tool(
 
     async def run() -> Any:
         try:
-            lock = lock_of(context, None if options.inline else likeness)
+            lock = lock_of(context, None if options.inline else (call.name, identity[1]))
             has_to_wait = lock is not None and lock.locked()
             async with lock or contextlib.nullcontext():
                 if has_to_wait:

@@ -13,25 +13,30 @@ from ._calls import refuse
 
 def guard_connections() -> None:
     """Patches the HTTP pools of model clients, and the MCP client if it is in use. Its import would take a second."""
-    _guard_pools()
+    _guard_pools("httpcore")
+    _guard_pools("httpcore2")
     if (module := sys.modules.get("mcp.client.session")) is not None:
         _guard_mcp(module.ClientSession)
 
 
 @functools.cache
-def _guard_pools() -> None:
-    def checked(handle: Any) -> Any:
-        @functools.wraps(handle)
-        def handle_checked(*args: Any, **kwargs: Any) -> Any:
-            _guard.check_request()
-            return handle(*args, **kwargs)
+def _guard_pools(name: str) -> None:
+    if importlib.util.find_spec(name) is None:
+        return
+    package = importlib.import_module(name)
+    handle, handle_async = package.ConnectionPool.handle_request, package.AsyncConnectionPool.handle_async_request
 
-        return handle_checked
+    # Libraries that mock HTTP read these names and signatures.
+    def handle_request(self: Any, request: Any) -> Any:
+        _guard.check_request()
+        return handle(self, request)
 
-    for package in map(importlib.import_module, filter(importlib.util.find_spec, ("httpcore", "httpcore2"))):
-        package.ConnectionPool.handle_request = checked(package.ConnectionPool.handle_request)
-        pool = package.AsyncConnectionPool
-        pool.handle_async_request = checked(pool.handle_async_request)
+    async def handle_async_request(self: Any, request: Any) -> Any:
+        _guard.check_request()
+        return await handle_async(self, request)
+
+    package.ConnectionPool.handle_request = handle_request
+    package.AsyncConnectionPool.handle_async_request = handle_async_request
 
 
 @functools.cache

@@ -8,7 +8,6 @@ import collections
 import contextlib
 import copy
 import inspect
-import sys
 import typing
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
@@ -33,8 +32,8 @@ own_context: ContextVar[Any] = ContextVar("flotilla.context")
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
 #: Whether the tool that starts in this task changes its context, according to its recorded decision.
 is_writer = ContextVar("flotilla.is_writer", default=False)
-#: Gets the names of the members that the steps of the running call change.
-changed_members: ContextVar[set[str] | None] = ContextVar("flotilla.changed_members", default=None)
+#: Gets the members that the steps of the running call change, with their former JSON.
+changed_members: ContextVar[dict[str, bytes | None] | None] = ContextVar("flotilla.changed_members", default=None)
 _LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore"})
 _LOCK_PACKAGES = frozenset({"asyncio", "anyio", "threading", "_thread"})
 
@@ -121,13 +120,9 @@ def _set_fields(context: object) -> set[str]:
 
 def _is_client(context: object) -> bool:
     """Whether a context owns a resource, which a copy would close or open again."""
-
-    def is_installed(kind: type) -> bool:
-        return "-packages/" in (getattr(sys.modules.get(kind.__module__), "__file__", None) or "")
-
-    members = {name for kind in type(context).__mro__ if is_installed(kind) for name in vars(kind)}
+    members = set(dir(type(context)))
     can_close = members & {"close", "aclose"} and members & {"__enter__", "__aenter__"}
-    return hasattr(context, "__del__") or bool(can_close and parts_of(context) is None)
+    return "__del__" in members or bool(can_close and parts_of(context) is None)
 
 
 def _copy(context: Any, names: list[str]) -> Any:
@@ -205,9 +200,10 @@ class Changes:
                     if encoded is not None and (back := from_classes(plain := with_classes(value))) == value:
                         _warn_of_losses(name, value, back)
                         return change | {"withClasses": plain, "moves": moves}
+            remedy = "use values that come back equal from JSON, with classes of a module"
             raise Unencodable(
-                f"a tool has changed {name!r} of its context to a value that a replay cannot restore; a changed "
-                "member must come back equal from JSON, with classes of a module, and the context must be no client"
+                f"a tool has changed {name!r} of its context to a value that a replay cannot restore; "
+                + ("that context counts as a client, so use a dataclass" if own is self._context else remedy)
             )
 
         def recorded() -> dict[str, Any]:
@@ -265,8 +261,8 @@ class Changes:
             new = from_classes(change["withClasses"]) if "withClasses" in change else new
             merge = Merge(self._aliases, moves)
             plans[name] = merge.plan(name, base.get(name, MISSING), current.get(name, MISSING), new)
-        if (names := changed_members.get()) is not None:
-            names.update(plans)
+        if (former := changed_members.get()) is not None:
+            former |= dict.fromkeys(plans) | encoded_members({name: current[name] for name in plans if name in current})
         for name, plan in plans.items():
             _assign(self._context, name, plan())
             self._versions[name] += 1

@@ -36,17 +36,17 @@ def _keeping(key: object, holder: object, read: Callable[[], dict[str, bytes]], 
 @contextlib.contextmanager
 def _keeping_recorded(key: object, context: object, problem: str) -> Iterator[None]:
     """Like `_keeping`, but only for the changes of the block's steps. Parallel calls may change other members."""
-    first, names = local(key, lambda: (context, set[str]()))
-    outer = changed_members.get()
-    changed_members.set(names if first is context else None)
+    own, outer = dict[str, bytes | None](), changed_members.get()
+    first, changes = local(key, lambda: (context, own))
+    changed_members.set(own)
     try:
         yield
     finally:
         changed_members.set(outer)
-    if names and first is not context:
-        old, new = _content(first), _content(context)
-        for name in sorted(names):
-            if old.get(name) != new.get(name):
+    if changes and not own and first is not context:
+        content = _content(context)
+        for name, data in changes.items():
+            if content.get(name) == data:
                 _refuse_loss(name, problem)
 
 

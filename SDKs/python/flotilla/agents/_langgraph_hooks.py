@@ -177,7 +177,7 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
         has_failed = isinstance(exception, Exception) and not isinstance(exception, GraphBubbleUp)
         (failed_tasks().add if has_failed else failed_tasks().discard)(task.id)
         if isinstance(exception, GraphInterrupt):
-            interrupt_ids().note(task.config["configurable"].get("thread_id"), exception.args[0])
+            interrupt_ids().note(task.input, exception.args[0])
         else:
             _withdraw(_requests(task.config), task.id)
     _commit(self, task, exception)

@@ -5,6 +5,7 @@ IDs derive from step numbers, which shift if a deploy adds a node or middleware.
 
 from collections.abc import Iterable
 
+from langchain_core.messages import AIMessage
 from langgraph.types import Interrupt
 
 from .._execution import required
@@ -21,26 +22,33 @@ def _reviewed(value: object) -> str | None:
     return None
 
 
+def _made_calls(state: object) -> str:
+    """Identifies the model's latest calls. Unlike a thread's ID, they are recorded."""
+    messages = state.get("messages") if isinstance(state, dict) else None
+    answers = (each for each in reversed(messages if isinstance(messages, list) else []) if isinstance(each, AIMessage))
+    return digest(next((each.tool_calls for each in answers), None))
+
+
 class InterruptIDs:
     """The IDs of one execution, and those that the first execution had in their place."""
 
     def __init__(self) -> None:
         self._own: set[str] = set()
         self._first: set[str] = set()
-        self._unrecorded: list[tuple[object, Interrupt]] = []
+        self._unrecorded: list[tuple[str, Interrupt]] = []
 
-    def note(self, thread: object, interrupts: Iterable[Interrupt]) -> None:
-        """Takes those of a node."""
+    def note(self, state: object, interrupts: Iterable[Interrupt]) -> None:
+        """Takes those of a node, and its input."""
         new = [each for each in interrupts if each.id not in self._own]
         self._own.update(each.id for each in new)
-        self._unrecorded += [(thread, each) for each in new]
+        self._unrecorded += [(_made_calls(state), each) for each in new]
 
     async def record(self) -> None:
         """Precedes each output of a graph, which may show an ID to a user."""
         while self._unrecorded:
-            thread, own = self._unrecorded.pop(0)
+            made, own = self._unrecorded.pop(0)
             self._first.add(await decisions().fixed("interrupt", own.id))
-            if (calls := _reviewed(own.value)) and await decisions().fixed(digest(["review", thread]), calls) != calls:
+            if (calls := _reviewed(own.value)) and await decisions().fixed(f"review {made}", calls) != calls:
                 required("a graph").doubt(
                     "a review now covers other tool calls than those that its reviewer has seen; "
                     "finish this run on the former code, or fork it from the model request that made the calls"

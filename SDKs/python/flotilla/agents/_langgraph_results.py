@@ -2,7 +2,7 @@
 
 import base64
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import ormsgpack
@@ -56,7 +56,10 @@ def dump(result: object) -> Any:
         artifacts.append(None if message.artifact is None else dump(message.artifact))
         return message.model_copy(update={"artifact": None})
 
-    bare = _with_messages(result, without_artifact)
+    try:
+        bare = _with_messages(result, without_artifact)
+    except RecursionError:
+        raise Unencodable("the result of a tool cannot be recorded, because it contains itself") from None
     recorded = to_jsonable_python(message_to_dict(bare)) if isinstance(bare, ToolMessage) else _serialized(bare)
     return recorded | ({"artifacts": artifacts} if any(artifacts) else {})
 
@@ -68,19 +71,25 @@ def _serialized(result: object) -> dict[str, Any]:
         raise Unencodable(f"the result of a tool cannot be recorded: {error}") from None
     if path := first_difference(result, _SERIALIZER.loads_typed((kind, data)), "result"):
         raise Unencodable(f"LangGraph's serializer would change {path} of a tool; return plain JSON in its place")
-    return {"format": kind, "data": base64.b64encode(data).decode()}
+    # A model may have been built without validation.
+    misfits = {"misfits": found} if kind == "msgpack" and (found := sorted({*_misfits(data)})) else {}
+    return {"format": kind, "data": base64.b64encode(data).decode()} | misfits
 
 
-def _check_classes(data: bytes) -> Any:
-    """LangGraph returns an object's raw data if its class is missing or does not fit. Returns the outline of `data`."""
+def _misfits(data: bytes) -> Iterator[str]:
+    """Yields the classes that are missing or reject their data. LangGraph returns raw or unvalidated data for them."""
     objects: list[tuple[int, bytes]] = []
-    outline = ormsgpack.unpackb(data, ext_hook=lambda *each: objects.append(each), option=ormsgpack.OPT_NON_STR_KEYS)
+    ormsgpack.unpackb(data, ext_hook=lambda *each: objects.append(each), option=ormsgpack.OPT_NON_STR_KEYS)
     for code, inner in objects:
-        described, value = _check_classes(inner), _SERIALIZER._unpack_ext_hook(code, inner)
-        lacks_field = isinstance(value, BaseModel) and not type(value).model_fields.keys() <= vars(value).keys()
-        if lacks_field or type(value) in (dict, list, str, int, float):
-            refuse(f"a tool's recorded result has a {described[0]}.{described[1]}, which this code lacks or rejects")
-    return outline
+        yield from _misfits(inner)
+        value, described = _SERIALIZER._unpack_ext_hook(code, inner), _SERIALIZER.loads_typed(("msgpack", inner))
+        try:
+            if isinstance(value, BaseModel):
+                type(value)(**described[2])
+        except Exception:
+            value = {}
+        if type(value) in (dict, list, str, int, float):
+            yield f"{described[0]}.{described[1]}"
 
 
 def load(recorded: dict[str, Any]) -> Any:
@@ -90,7 +99,8 @@ def load(recorded: dict[str, Any]) -> Any:
     else:
         data = base64.b64decode(recorded["data"])
         if recorded["format"] == "msgpack" and in_workflow():
-            _check_classes(data)
+            for name in sorted({*_misfits(data)}.difference(recorded.get("misfits", ()))):
+                refuse(f"the recorded result of a tool has a {name}, which this code lacks or rejects")
         bare = _SERIALIZER.loads_typed((recorded["format"], data))
     if "artifacts" not in recorded:
         return bare

@@ -1,5 +1,6 @@
 """The MCP servers of the OpenAI Agents SDK."""
 
+import dataclasses
 import functools
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -17,13 +18,22 @@ from ._calls import Options, call_tool, check_plain_call, record
 from ._connections import guard_connections
 from ._events import ToolCall
 from ._replay import count, digest
-from ._retries import MODEL_RETRY, for_model
+from ._retries import MODEL_RETRY, for_model, is_transient
 
 S = TypeVar("S", bound=MCPServer)
 
 #: The attribute that marks a wrapped server.
 DURABLE = "_flotilla_is_durable"
 
+#: A missing resource, an unknown method and invalid parameters.
+_FINAL_CODES = (-32002, -32601, -32602)
+_READ_OPTIONS = Options(
+    for_model(
+        dataclasses.replace(
+            MODEL_RETRY, retry_if=lambda error: getattr(error, "code", None) not in _FINAL_CODES and is_transient(error)
+        )
+    )
+)
 _adapter = functools.cache(TypeAdapter[Any])
 
 
@@ -42,7 +52,7 @@ def _recorded(server: MCPServer, method: str, kind: Any) -> Callable[..., Any]:
         # The SDK passes the agent and its context to `list_tools`.
         subject = None if method == "list_tools" else digest([args, kwargs])
         identity = server.name, getattr(parameters, "args", None), subject
-        recorded = await record(f"mcp:{method.partition('_')[2]}", request, Options(for_model(MODEL_RETRY)), identity)
+        recorded = await record(f"mcp:{method.partition('_')[2]}", request, _READ_OPTIONS, identity)
         return _adapter(kind).validate_python(recorded)
 
     return read

@@ -101,8 +101,8 @@ async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunCo
         except ModelRetry as retry:
             return {"retry": retry.message}
 
-    # An agent that starts over has another conversation, and must not repeat an at-most-once function.
-    started = ToolCall(digest([call_id, conversation]), name, None)
+    # An agent that starts over has the same prompt, but its tools may have returned other results.
+    started = ToolCall(digest([call_id, conversation]), name, digest([ctx.agent and ctx.agent.name, ctx.prompt]))
     closure = function if current.is_local else None
     outcome = await call_tool(started, lambda: counting(ctx, body), options, None, ctx.deps, closure=closure)
     if "usage_delta" in outcome:

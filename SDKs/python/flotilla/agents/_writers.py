@@ -35,19 +35,20 @@ class _Reach(enum.IntEnum):
     """What code can change through a value."""
 
     NOTHING = 0
+    #: A member that is None. An earlier call may still fill it.
+    EMPTY = 1
     #: A recorded container of immutable values.
-    FLAT = 1
-    DEEP = 2
-    CONTEXT = 3
+    FLAT = 2
+    DEEP = 3
+    CONTEXT = 4
 
 
 def _reach_of(value: object) -> _Reach:
     def is_immutable(part: object) -> bool:
         return parts_of(part) is None and type(part).__hash__ is not None
 
-    # An earlier call may still fill it.
     if value is None:
-        return _Reach.DEEP
+        return _Reach.EMPTY
     if is_immutable(value) or not encoded_members({"": value}):
         return _Reach.NOTHING
     return _Reach.FLAT if (parts := parts_of(value)) and all(map(is_immutable, parts.values())) else _Reach.DEEP
@@ -142,7 +143,7 @@ class _Search:
 
     def _derived(self, reach: _Reach) -> _Reach:
         """Returns the reach of a value that is computed from another."""
-        has_data = reach == _Reach.DEEP or (reach == _Reach.CONTEXT and any(self._members.values()))
+        has_data = reach in (_Reach.EMPTY, _Reach.DEEP) or (reach == _Reach.CONTEXT and any(self._members.values()))
         return _Reach.DEEP if has_data else _Reach.NOTHING
 
     def _reach(self, node: ast.AST, names: dict[str, _Reach]) -> _Reach:
