@@ -48,7 +48,7 @@ is_packed() { # FOLDER ARCHIVE
 }
 
 run_step() { # NAME
-    local start=$SECONDS status
+    local start=$SECONDS status facts
     echo "$1 ..."
     # In a condition, the step would ignore errors.
     set +e
@@ -57,7 +57,9 @@ run_step() { # NAME
     set -e
     if ((status == 0)); then
         touch "$logs/$1.passed"
-        echo "$1 passed in $((SECONDS - start)) s"
+        # The user and system time of this shell's children, in ticks of 10 ms.
+        read -ra facts <"/proc/$BASHPID/stat"
+        echo "$1 passed in $((SECONDS - start)) s, with $(((facts[15] + facts[16]) / 100)) s of CPU"
     else
         echo "$1 FAILED after $((SECONDS - start)) s"
     fi
