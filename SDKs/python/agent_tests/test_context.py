@@ -22,7 +22,7 @@ import flotilla
 import test_langgraph as graphs
 import test_openai_agents as runners
 import test_pydantic_ai as typed
-from flotilla import langgraph, openai_agents
+from flotilla import _encoding, langgraph, openai_agents
 from flotilla.agents import ToolResult, _writers
 from flotilla.pydantic_ai import Durability, ToolOptions
 from shops import SHOPS, echo, events_of, result_of, started
@@ -320,6 +320,7 @@ async def test_a_nested_attribute_that_json_lacks_cannot_be_assigned(kind, name)
     ("kind", "change"),
     [
         (Bill, lambda bill: bill.lines.append("tea")),
+        (lambda: {"tea": float("inf")}, lambda prices: prices.update(tea=3.0)),
         (Login, lambda login: setattr(login, "token", pydantic.SecretStr("new"))),
     ],
 )
@@ -330,6 +331,7 @@ async def test_a_change_of_a_shared_part_that_json_lacks_is_reported(kind, chang
     async def shop(_):
         await ask(Basket(client=kind()))
 
+    _encoding.warn.cache_clear()
     ask = asker("openai-agents", act, 1)
     await result_of(shop)
     assert "a replay will lack that" in caplog.text
@@ -367,3 +369,32 @@ async def test_a_dataclass_that_can_be_closed_is_no_client():
 
     ask = asker("openai-agents", act, 1)
     assert await result_of(shop) == 2
+
+
+async def test_a_tool_that_times_out_keeps_its_changes():
+    @openai_agents.tool
+    @agents.function_tool(timeout=0.05)
+    async def reserve(runtime: agents.RunContextWrapper[Basket]) -> None:
+        runtime.context.count += 1
+        await asyncio.Event().wait()
+
+    async def shop(script):
+        result = await openai_agents.run(agent, script, context=(basket := Basket()))
+        return basket.count, "timed out after 0.05 seconds" in result.final_output
+
+    agent = runners.shop(tools=[reserve])
+    assert await result_of(shop, "reserve;reserve") == [2, True]
+
+
+async def test_the_lost_changes_of_an_interrupted_tool_are_reported(caplog):
+    async def act(basket, number):
+        basket.count += 1
+        await asyncio.Event().wait()
+
+    async def shop(_):
+        await ask(Basket())
+
+    ask = asker("openai-agents", act, 1, retry=flotilla.Retry(1, attempt_timeout=0.3))
+    await result_of(shop)
+    assert "count" in caplog.text
+    caplog.clear()

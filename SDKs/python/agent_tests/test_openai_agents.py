@@ -3,11 +3,13 @@
 import sys
 import types
 import unittest.mock
+import uuid
 from pathlib import Path
 from typing import Any
 
 import agents
 import openai
+import pydantic
 import pytest
 from agents.mcp import MCPServerStdio
 from agents.tracing.processors import BatchTraceProcessor
@@ -17,7 +19,7 @@ import flotilla
 import mcp_shop
 from flotilla.agents import ApprovalRequest, answer
 from flotilla.openai_agents import mcp_server, model, run, session, tool
-from model_server import ModelServer
+from model_server import ModelServer, call_of
 from shops import events_of, refusal_of, replayed_in_reverse, result_of, started
 
 pytestmark = pytest.mark.flotilla
@@ -229,3 +231,19 @@ async def test_a_result_is_not_emitted_wherever_its_guardrail_is_set() -> None:
     mcp = mcp_server(MCPServerStdio(command, tool_output_guardrails=guards))
     async with mcp, started(output(shop(tools=[late], mcp_servers=[mcp])), "stock refund") as run:
         assert [each.result for each in await events_of(run, flotilla.agents.ToolResult)] == ["", ""]
+
+
+async def test_the_input_of_a_handoff_keeps_its_defaults(server: ModelServer) -> None:
+    class Ticket(pydantic.BaseModel):
+        id: uuid.UUID = pydantic.Field(default_factory=uuid.uuid4)
+
+    async def ask(script: str) -> None:
+        await output(shop(handoffs=[handoff]))(script)
+
+    tickets = []
+    handoff = agents.handoff(
+        shop(), tool_name_override="escalate", input_type=Ticket, on_handoff=lambda _, ticket: tickets.append(ticket.id)
+    )
+    server.replies = [(call_of("escalate", "{}"), "tool_calls")]
+    await result_of(ask)
+    assert len(tickets) > len(set(tickets)) == 1

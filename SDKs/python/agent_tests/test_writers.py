@@ -5,11 +5,15 @@ import dataclasses
 import functools
 from typing import Any
 
+import agents
 import pydantic_ai
 import pytest
+from pydantic_ai.toolsets import CombinedToolset, DynamicToolset
 
 import flotilla
+import test_openai_agents as runners
 import test_pydantic_ai as typed
+from flotilla import openai_agents
 from flotilla.agents._writers import changes_context
 from shops import SHOPS, result_of
 from test_context import asker
@@ -209,7 +213,7 @@ def test_a_change_is_found_in_a_tool_its_helpers_and_the_methods_of_the_context(
 
 @pytest.mark.parametrize(
     "function",
-    [only_appends, delegates, changes_what_a_client_returns, builds_its_own_values, uses_a_client, print, None],
+    [only_appends, delegates, changes_what_a_client_returns, builds_its_own_values, uses_a_client, print],
 )
 def test_other_tools_stay_parallel(function):
     assert not changes_context(function, Shop())
@@ -275,3 +279,36 @@ async def test_the_tool_of_a_prefixed_toolset_keeps_its_options_and_is_searched(
 
     agent = typed.shop(toolsets=[pydantic_ai.FunctionToolset([pay, tip], id="bank").prefixed("bank")])
     assert await result_of(ask, "bank_pay bank_tip") == 97
+
+
+@pytest.mark.parametrize("kind", ["dynamic", "hand-built"])
+async def test_a_tool_that_its_framework_has_not_declared_is_searched(kind):
+    def issue(shop, number):
+        if not shop.log:
+            shop.log.append(number)
+
+    def first(ctx: pydantic_ai.RunContext[Shop]) -> None:
+        issue(ctx.deps, 1)
+
+    def second(ctx: pydantic_ai.RunContext[Shop]) -> None:
+        issue(ctx.deps, 2)
+
+    async def invoke(ctx, arguments):
+        return issue(ctx.context, ctx.tool_name)
+
+    async def ask(script):
+        shop = Shop()
+        await (dynamic.run(script, deps=shop) if kind == "dynamic" else openai_agents.run(built, script, context=shop))
+        return len(shop.log)
+
+    toolset = CombinedToolset([pydantic_ai.FunctionToolset([first, second])])
+    dynamic = typed.shop(toolsets=[DynamicToolset(lambda _: toolset, id="coupons")])
+    tools = [agents.FunctionTool(name, "Issues.", {}, invoke) for name in ("first", "second")]
+    built = runners.shop(tools=[*map(openai_agents.tool, tools)])
+    assert await result_of(ask, "first second") == 1
+
+
+def test_a_tool_without_source_may_change_any_recorded_member():
+    assert changes_context(eval("lambda ctx: None"), Shop())
+    assert changes_context(None, Shop())
+    assert not changes_context(None, object())

@@ -27,6 +27,7 @@ from .agents import (
     MODEL_RETRY,
     ApprovalAnswer,
     ToolCall,
+    _langgraph_answers,
     _langgraph_hooks,
     _langgraph_ids,
     _langgraph_outputs,
@@ -66,6 +67,7 @@ M = TypeVar("M", bound=BaseChatModel)
 _INPUTS = ("human", "user", "tool")
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 
+_langgraph_answers.install()
 _langgraph_hooks.install()
 _langgraph_ids.install()
 _langgraph_outputs.install()

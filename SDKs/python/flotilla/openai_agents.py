@@ -5,6 +5,7 @@ import contextlib
 import copy
 import dataclasses
 import functools
+import inspect
 import json
 import re
 import typing
@@ -30,6 +31,7 @@ from agents.tool import (
     _FailureHandlingFunctionToolInvoker,
     _FunctionToolInvocationResult,
     _invoke_function_tool_with_metadata,
+    default_tool_timeout_error_message,
     maybe_invoke_function_tool_failure_error_function,
 )
 from agents.tool_context import ToolContext
@@ -45,7 +47,7 @@ from ._execution import in_workflow
 from ._guard import allow_io
 from ._logging import is_replaying
 from ._steps import Retry
-from .agents import MODEL_RETRY, ToolCall, text_writer
+from .agents import MODEL_RETRY, ToolCall, _openai_handoffs, text_writer
 from .agents._agent_runs import agent_run, ends_agent
 from .agents._approvals import approve, denial
 from .agents._calls import (
@@ -192,6 +194,7 @@ async def _finish_with_defaults(*, final_output: Any, new_response: Any, **other
 
 
 vars(turn_resolution)["execute_final_output"] = _finish_with_defaults
+_openai_handoffs.install()
 
 
 # Models
@@ -410,7 +413,7 @@ def tool(
 
 async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[Any], arguments: str) -> Any:
     """Delegates and the tools of MCP servers pass here too, before a tool's timeout starts."""
-    queue = None
+    queue, running = None, function_tool
     if in_workflow():
         call = ToolCall(context.tool_call_id, function_tool.name, parsed(arguments or "{}"))
         if isinstance(invoker := function_tool.on_invoke_tool, _Invoker):
@@ -420,6 +423,9 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
         writes = isinstance(invoker, _Invoker) and changes_context(invoker.function, context.context)
         if (denied := await denial(call, start, context.context, writes)) is not None:
             return _FunctionToolInvocationResult(denied.reason, is_sdk_generated_error=True)
+        if isinstance(invoker, _Invoker) and invoker.keeps_time and function_tool.timeout_seconds is not None:
+            running = copy.copy(function_tool)
+            running.on_invoke_tool, running.timeout_seconds = invoker.timing(function_tool.timeout_seconds), None
         if start == "step" or isinstance(invoker, _Invoker):
             # The wait for the context's lock must not use up a timeout.
             queue = lock_of(
@@ -430,10 +436,27 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
     try:
         async with queue or contextlib.nullcontext():
             return await _invoke_function_tool_with_metadata(
-                function_tool=function_tool, context=context, arguments=arguments
+                function_tool=running, context=context, arguments=arguments
             )
+    except _TimedOut:
+        return await _timeout_result(function_tool, context)
     finally:
         is_guarded.set(outer)
+
+
+class _TimedOut(Exception):
+    """Carries the recorded timeout of a step out of the tool's error handler."""
+
+
+async def _timeout_result(timed: Any, context: ToolContext[Any]) -> _FunctionToolInvocationResult:
+    """Does what the SDK does when its own timer fires."""
+    facts = {"tool_name": timed.name, "timeout_seconds": timed.timeout_seconds}
+    if timed.timeout_behavior == "raise_exception":
+        raise agents.ToolTimeoutError(**facts) from None
+    if timed.timeout_error_function is None:
+        return _FunctionToolInvocationResult(default_tool_timeout_error_message(**facts), is_sdk_generated_error=True)
+    text = timed.timeout_error_function(context, agents.ToolTimeoutError(**facts))
+    return _FunctionToolInvocationResult(await text if inspect.isawaitable(text) else text)
 
 
 vars(tool_execution)["_invoke_function_tool_with_metadata"] = _invoke_checked
@@ -472,12 +495,20 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
         if (retry := options.retry) is not None:
             options = dataclasses.replace(options, retry=dataclasses.replace(retry, retry_if=_unless_invalid(retry)))
         self._inner, self._options = inner, options
-        self.function = getattr(inner, "__wrapped__", None)
+        self._timeout: float | None = None
+        #: An interrupted at-most-once call ends its agent instead.
+        self.keeps_time = not options.inline and not options.at_most_once
+        self.function = getattr(inner, "__wrapped__", inner.on_invoke_tool)
         self._closure = self.function if in_workflow() else None
         self._invoke_tool_impl = getattr(inner.on_invoke_tool, "_invoke_tool_impl", inner.on_invoke_tool)
 
     def __agents_bind_function_tool__(self, function_tool: FunctionTool) -> "_Invoker":
         return self
+
+    def timing(self, seconds: float) -> "_Invoker":
+        """Returns an invoker with a timeout in its step. The SDK's timer would lose the step's changes."""
+        (own := copy.copy(self))._timeout = seconds
+        return own
 
     def start_for(self, arguments: object) -> str:
         """Returns the decision for a call. A step records its own validation."""
@@ -507,7 +538,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
             return await self._call(ctx, input)
         except Exception as error:
             # The model would continue after a cancellation, and would repeat a call whose outcome is unknown.
-            is_fatal = ends_agent(error) or isinstance(error, WorkflowCodeError)
+            is_fatal = ends_agent(error) or isinstance(error, WorkflowCodeError | _TimedOut)
             if is_fatal or not isinstance(invoker, _FailureHandlingFunctionToolInvoker):
                 raise
             text = await maybe_invoke_function_tool_failure_error_function(
@@ -531,16 +562,29 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
                 mark_blocking()
             own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
             own.usage, own.context = copy.deepcopy(before), own_context.get()
-            outcome = self._dump(await self._invoke_tool_impl(own, input))
+            try:
+                async with asyncio.timeout(self._timeout) as timer:
+                    outcome = self._dump(await self._invoke_tool_impl(own, input))
+            except TimeoutError:
+                if not timer.expired():
+                    raise
+                outcome = {"output": "ToolTimeoutError", "hasTimedOut": True}
             if own.usage != before:
                 outcome["usage"] = _USAGE.dump_python(_usage_delta(before, own.usage), mode="json")
             return outcome
 
         outcome = await call_tool(
-            call, invoke, self._options, lambda each: (each["output"], False), ctx.context, closure=self._closure
+            call,
+            invoke,
+            self._options,
+            lambda each: (each["output"], "hasTimedOut" in each),
+            ctx.context,
+            closure=self._closure,
         )
         if "usage" in outcome:
             ctx.usage.add(_USAGE.validate_python(outcome["usage"]))
+        if "hasTimedOut" in outcome:
+            raise _TimedOut
         try:
             if "withClasses" in outcome:
                 return from_classes(outcome["withClasses"])

@@ -24,7 +24,7 @@ from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError, ModelEmptyResponseError
 from pydantic_ai.models import Model
-from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
+from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolset
 
 from ._attempts import current_step
 from ._encoding import Duration
@@ -103,9 +103,9 @@ class _Denied(Exception):
     """Carries the reason of a recorded denial out of a toolset."""
 
 
-async def _admitted(name: str, ctx: RunContext[Any], start: str, function: object = None) -> ToolCall:
+async def _admitted(name: str, ctx: RunContext[Any], start: str, writes: bool = False) -> ToolCall:
     call = _call_of(ctx._tool_call) if ctx._tool_call else ToolCall(ctx.tool_call_id or "", name, None)
-    if (denied := await denial(call, start, ctx.deps, changes_context(function, ctx.deps))) is not None:
+    if (denied := await denial(call, start, ctx.deps, writes)) is not None:
         raise _Denied(denied.reason)
     return call
 
@@ -150,9 +150,34 @@ async def _call_inline(self: Any, name: str, tool_args: dict[str, Any], ctx: Run
 FunctionToolset.call_tool = _call_inline  # type: ignore[method-assign]
 
 
+def _function_of(tool: Any) -> object:
+    """Returns the function that gets a tool's context."""
+    while hasattr(tool, "source_tool"):
+        tool = tool.source_tool
+    # A wrapper, such as a prefixed toolset, names itself as the tool's `toolset`.
+    if (schema := getattr(getattr(tool, "call_func", None), "__self__", None)) is not None:
+        return getattr(schema, "function", None)
+    return getattr(tool.toolset, "process_tool_call", None) or tool.toolset.call_tool
+
+
+_list_dynamic = DynamicToolset.get_tools
+#: In a step: gets the functions of the dynamic tools that it lists.
+_listed: ContextVar[dict[str, object] | None] = ContextVar("flotilla.listed", default=None)
+
+
+async def _list_noted(self: Any, ctx: RunContext[Any]) -> Any:
+    tools = await _list_dynamic(self, ctx)
+    if (functions := _listed.get()) is not None:
+        functions.update({name: _function_of(each) for name, each in tools.items()})
+    return tools
+
+
+DynamicToolset.get_tools = _list_noted  # type: ignore[method-assign]
+
+
 class _Backend(durable.JournalCallableOperationBackend[Options]):
     tools: Mapping[str, Options]
-    functions: Mapping[str, object]
+    functions: dict[str, object]
     #: Whether workflow code has declared the tools, so that they can capture its variables.
     is_local: bool
 
@@ -172,7 +197,12 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
                     raise
                 # A fallback takes only pydantic-ai's own errors.
                 raise ModelConnectionError(model_name=name, message=str(error), phase="read") from error
-        return await record(name, lambda: detached(body), config)
+
+        async def listing() -> Any:
+            _listed.set(self.functions)
+            return await detached(body)
+
+        return await record(name, listing, config)
 
     async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:
         async def counted() -> Any:
@@ -181,7 +211,7 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
                 raise interrupted(name)
             return outcome
 
-        call = await _admitted(name, ctx, "step", function := self.functions.get(name))
+        call = await _admitted(name, ctx, "step", changes_context(function := self.functions.get(name), ctx.deps))
         if call.name != name and not self.tools.get(call.name, options).inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
             options = self.tools.get(call.name, options).around(function)
@@ -299,9 +329,10 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             if getattr(operation, "toolset_kind", None) != "function":
                 raise InvalidInput(f"tool '{name}' cannot be inline, because its toolset may do I/O")
             return False
-        # A wrapper, such as a prefixed toolset, names itself as the tool's `toolset`.
-        schema = getattr(getattr(tool, "call_func", None), "__self__", None)
-        self._functions[name] = getattr(schema, "function", None)
+        if getattr(operation, "toolset_kind", None) == "dynamic":
+            # Only a step knows the function, and a replay does not run that.
+            return options
+        self._functions[name] = _function_of(tool)
         return options.around(self._functions[name])
 
     def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any] | None:

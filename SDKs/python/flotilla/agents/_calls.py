@@ -12,9 +12,10 @@ from typing import Any, NoReturn
 from pydantic_core import to_json
 
 from .. import _attempts, _error_classes, _failures
+from .._encoding import warn
 from .._execution import required
 from .._steps import Retry, Step, step
-from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, WrongState
+from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, Unencodable, WrongState
 from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool, unrepeated
 from ._approvals import withdrawable
 from ._context import Changes, lock_holders, lock_of, lost, watching_captures
@@ -181,6 +182,7 @@ async def request_model(
 
 async def _record(name: str, body: Body, options: Options, identity: object, changes: Changes) -> Any:
     latest: Callable[[], dict[str, Any]] = lost
+    execution = required("an agent")
 
     async def large_changes() -> dict[str, Any]:
         return latest()
@@ -190,6 +192,12 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
         latest = recorded = changes.begin()
         try:
             result = well_formed(await _unless_refused(body))
+        except asyncio.CancelledError:
+            with contextlib.suppress(Unencodable):
+                # After a crash, the next owner repeats the attempt.
+                if not execution.is_over and (changed := recorded()):
+                    warn(f"step '{name}' was interrupted, and has lost its changes to {sorted(changed)} of its context")
+            raise
         except Exception as problem:
             if isinstance(problem, FlotillaError):
                 raise

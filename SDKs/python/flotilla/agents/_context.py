@@ -11,17 +11,18 @@ import inspect
 import typing
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
+from enum import Enum
 from typing import Any
 
 from pydantic import BaseModel, SecretStr
 
 from .._decoding import convert, decoder, parse
-from .._differences import walk
+from .._differences import is_data, walk
 from .._encoding import encode, warn
 from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases, attributes_of, copied, parts_of
+from ._aliases import Aliases, attributes_of, containers_of, copied, parts_of
 from ._merges import MISSING, Merge, conflict
 from ._replay import local
 from ._untyped import from_classes, with_classes
@@ -76,23 +77,33 @@ def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
     return encoded
 
 
-def _revealed(members: dict[Any, Any]) -> dict[str, bytes]:
-    """Includes secrets, which have no JSON, for a comparison within this process."""
-    secrets = {name: each.get_secret_value() for name, each in members.items() if isinstance(each, SecretStr)}
-    return encoded_members(members | secrets)
+def _outline(value: object) -> str:
+    """Stands for the data in a value within this process. It includes those without JSON, such as secrets and NaN."""
+
+    def leaf(part: object) -> object:
+        if isinstance(part, SecretStr):
+            return part.get_secret_value()
+        if isinstance(part, set | collections.deque):
+            return len(part)
+        return part if isinstance(part, str | int | float | Enum | None) or is_data(part) else type(part)
+
+    containers = containers_of({"": [value]})
+    return repr([[(leaf(key), leaf(part)) for key, part in (parts_of(each) or {}).items()] for each in containers])
 
 
-def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> dict[str, bytes]:
-    """Returns the JSON of the unrecorded members, and of the public data in members that are shared."""
-    data: dict[str, bytes] = {}
+def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> dict[str, str]:
+    """Returns the outlines of the unrecorded members, and of the public members of objects that are shared."""
+    data: dict[str, str] = {}
     copies = {id(item) for name, item in public_members(context).items() if name in names}
     for name, item in () if _is_client(context) else (_attributes(context) | nested).items():
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
-            if id(item) not in copies:
-                data |= _revealed({name: item}) or _revealed(
-                    {f"{name}.{k}": v for k, v in public_members(item).items()}
-                )
+            if id(item) not in copies and item is not None:
+                inner = {f"{name}.{key}": each for key, each in public_members(item).items() if each is not None}
+                data |= {
+                    path: _outline(each)
+                    for path, each in (inner if parts_of(item) is None and inner else {name: item}).items()
+                }
     return data
 
 
@@ -203,7 +214,7 @@ class Changes:
             remedy = "use values that come back equal from JSON, with classes of a module"
             raise Unencodable(
                 f"a tool has changed {name!r} of its context to a value that a replay cannot restore; "
-                + ("that context counts as a client, so use a dataclass" if own is self._context else remedy)
+                + ("that context counts as a client, so use a dataclass" if _is_client(own) else remedy)
             )
 
         def recorded() -> dict[str, Any]:
@@ -222,7 +233,7 @@ class Changes:
                 if shared.get(name, data) != data:
                     warn(
                         f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "
-                        "keep the run's data in public members that are dataclasses, models, lists or dicts"
+                        "keep the run's data in public members that encode as JSON, without clients, secrets or NaN"
                     )
             moves = aliases.moves({name: members[name] for name in after})
             changes = {}

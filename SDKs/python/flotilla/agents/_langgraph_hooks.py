@@ -34,11 +34,13 @@ from ..errors import WrongState
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
 from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
+from ._langgraph_answers import answers_of, asking_as
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids
 from ._langgraph_nodes import has_idle_timeout
 from ._langgraph_repeats import (
     RUNTIME,
+    SCRATCHPAD,
     check_retry,
     failed_tasks,
     interrupted_tasks,
@@ -177,6 +179,7 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
         has_failed = isinstance(exception, Exception) and not isinstance(exception, GraphBubbleUp)
         (failed_tasks().add if has_failed else failed_tasks().discard)(task.id)
         if isinstance(exception, GraphInterrupt):
+            answers_of(task.id).note_interrupt(task.writes, exception)
             interrupt_ids().note(task.input, exception.args[0])
         else:
             _withdraw(_requests(task.config), task.id)
@@ -219,12 +222,17 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
 @contextlib.contextmanager
 def _in_node(config: Any) -> Iterator[None]:
     outer, holders = running_node.get(), enclosing_requests.get()
+    asking: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
     if in_workflow() and config and "configurable" in config and (run := run_of(config)):
         running_node.set(config)
         if (own := _requests(config).setdefault(run.task_id, Requests())) not in holders:
             enclosing_requests.set((*holders, own))
+        if (pad := config["configurable"].get(SCRATCHPAD)) is not None and (outer is None or run_of(outer) is not run):
+            answers_of(run.task_id).attach(pad)
+            asking = asking_as(None)
     try:
-        yield
+        with asking:
+            yield
     finally:
         running_node.set(outer)
         enclosing_requests.set(holders)

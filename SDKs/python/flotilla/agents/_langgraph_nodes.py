@@ -19,11 +19,11 @@ from ..errors import WrongState
 from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
 from ._calls import refuse
-from ._langgraph_repeats import failed_tasks, interrupted_tasks, node_of, run_of, running_node
+from ._langgraph_answers import asking_as
+from ._langgraph_repeats import SCRATCHPAD, failed_tasks, interrupted_tasks, node_of, run_of, running_node
 from ._replay import YIELDS_MAX, count, local
 
-_SCRATCHPAD = "__pregel_scratchpad"
-_COUNTERS = ("interrupt_counter", "call_counter", "subgraph_counter")
+_COUNTERS = ("call_counter", "subgraph_counter")
 
 #: A call's enclosing inline tool, kind and identity, and then its occurrence.
 _Slot = tuple[tuple[Any, str, str], int]
@@ -37,7 +37,7 @@ has_idle_timeout = ContextVar("flotilla.has_idle_timeout", default=False)
 @dataclasses.dataclass
 class _Call:
     task: asyncio.Task[Any]
-    #: The numbers that LangGraph has given the call's interrupts, tasks and subgraphs, with their counters.
+    #: The numbers that LangGraph has given the call's tasks and subgraphs, with their counters.
     drawn: list[tuple[str, int]]
     #: The places of the calling task, which tell equal calls of parallel branches apart.
     places: tuple[int, ...]
@@ -65,9 +65,9 @@ class _Call:
             self.rank = count("ended calls")
 
     def skip_numbers(self, config: Any) -> None:
-        """The next interrupt would otherwise get the answer to one of this call."""
+        """The next task or subgraph would otherwise get the state of one of this call."""
         for name, _ in self.drawn:
-            getattr(config["configurable"][_SCRATCHPAD], name)()
+            getattr(config["configurable"][SCRATCHPAD], name)()
 
     async def result(self) -> Any:
         """Later runs of the node get a tool's result as it was before the first run changed it."""
@@ -218,9 +218,9 @@ def _noting_counters(config: Any, drawn: list[tuple[str, int]]) -> Any:
         drawn.append((name, getattr(pad, name)()))
         return drawn[-1][1]
 
-    pad = config["configurable"][_SCRATCHPAD]
+    pad = config["configurable"][SCRATCHPAD]
     noting = dataclasses.replace(pad, **{name: functools.partial(draw, name) for name in _COUNTERS})
-    return config | {"configurable": config["configurable"] | {_SCRATCHPAD: noting}}
+    return config | {"configurable": config["configurable"] | {SCRATCHPAD: noting}}
 
 
 async def once(
@@ -237,7 +237,7 @@ async def once(
     if has_idle_timeout.get() and kind in ("model", "tool"):
         refuse("a node's idle_timeout cannot see a step's progress; use run_timeout, or the timeouts of flotilla.Retry")
     run = run_of(config := node_of(config))
-    if run is None or _SCRATCHPAD not in config["configurable"]:
+    if run is None or SCRATCHPAD not in config["configurable"]:
         return await start(config)
     node = local(("node", run.checkpoint_ns, run.task_id), _Node)
     key, branch = (_parent.get(), kind, identity), required("a node").branch()
@@ -250,7 +250,8 @@ async def once(
     async def call() -> Any:
         _parent.set(slot)
         started_tools.set(started)
-        result = await start(_noting_counters(config, drawn))
+        with asking_as(slot):
+            result = await start(_noting_counters(config, drawn))
         for each in failed:
             each.is_handled = not each.task.cancelled()
         if kind not in ("model", "defaults"):

@@ -8,6 +8,7 @@ from ._agent_runs import noting
 from ._replay import local
 
 RUNTIME = "__pregel_runtime"
+SCRATCHPAD = "__pregel_scratchpad"
 
 #: The configs of the nodes that run the current graph, from the outermost.
 outer_nodes: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.outer_nodes", default=())

@@ -57,5 +57,8 @@ def _content(state: Any) -> dict[str, bytes]:
 def _texts(messages: Any) -> int:
     """Stands for a conversation within this process."""
     return hash(
-        tuple(str([getattr(each, name, None) for name in ("content", "additional_kwargs")]) for each in messages)
+        tuple(
+            str([getattr(each, name, None) for name in ("content", "name", "additional_kwargs", "response_metadata")])
+            for each in messages
+        )
     )

@@ -57,7 +57,9 @@ def _reach_of(value: object) -> _Reach:
 @functools.lru_cache(maxsize=1024)
 def _nodes(code: types.CodeType) -> list[ast.AST]:
     # `inspect.getsource` would search all modules.
-    source = "".join(inspect.getblock(linecache.getlines(code.co_filename)[code.co_firstlineno - 1 :]))
+    if not (lines := linecache.getlines(code.co_filename)[code.co_firstlineno - 1 :]):
+        return []
+    source = "".join(inspect.getblock(lines))
     try:
         return list(ast.walk(ast.parse(f"if True:\n{source}" if source[:1].isspace() else source)))
     except SyntaxError:
@@ -71,6 +73,8 @@ class _Search:
         self._context, self._seen = context, set[object]()
         self._packages = {_package_of(getattr(tool, "func", tool)), _package_of(type(context))}
         self.writes = self.appends = self.reads = False
+        #: Whether the source of a function is unknown.
+        self.is_blind = tool is None
 
     @functools.cached_property
     def _members(self) -> dict[Any, _Reach]:
@@ -100,7 +104,8 @@ class _Search:
         self._seen.add(key)
         cells = dict(zip(code.co_freevars, map(_content, function.__closure__ or ()), strict=True))
         scope = collections.ChainMap(dict(zip(code.co_varnames, bound, strict=False)), cells, function.__globals__)
-        nodes = _nodes(code)
+        if not (nodes := _nodes(code)) and (len(self._seen) == 1 or any(names.values())):
+            self.is_blind = True
         while found := {name: reach for name, reach in self._bindings(nodes, names) if reach > names.get(name, 0)}:
             names |= found
         callees = [node.func for node in nodes if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute)]
@@ -230,12 +235,14 @@ def _content(cell: types.CellType) -> object:
 
 
 def changes_context(function: object, context: object) -> bool:
-    """Whether a tool's source changes a recorded member in a way that parallel calls must see."""
+    """Whether a tool's source changes a recorded member in a way that parallel calls must see. None is any source."""
     if context is None:
         return False
     search = _Search(function, context)
     # The file may have changed since its import, and a callee may be any proxy.
     with contextlib.suppress(Exception):
         search.visit(function, [], {})
+    if search.is_blind and encoded_members(public_members(context)):
+        return True
     has_deque = any(isinstance(each, collections.deque) for each in public_members(context).values())
     return search.writes or (search.appends and (search.reads or has_deque))
