@@ -371,12 +371,15 @@ async def test_a_dataclass_that_can_be_closed_is_no_client():
     assert await result_of(shop) == 2
 
 
-async def test_a_tool_that_times_out_keeps_its_changes():
+@pytest.mark.parametrize("error", [asyncio.CancelledError, ConnectionError])
+async def test_a_tool_that_times_out_keeps_its_changes(error):
     @openai_agents.tool
     @agents.function_tool(timeout=0.05)
     async def reserve(runtime: agents.RunContextWrapper[Basket]) -> None:
         runtime.context.count += 1
-        await asyncio.Event().wait()
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        raise error
 
     async def shop(script):
         result = await openai_agents.run(agent, script, context=(basket := Basket()))

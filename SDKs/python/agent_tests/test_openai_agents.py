@@ -247,3 +247,12 @@ async def test_the_input_of_a_handoff_keeps_its_defaults(server: ModelServer) ->
     server.replies = [(call_of("escalate", "{}"), "tool_calls")]
     await result_of(ask)
     assert len(tickets) > len(set(tickets)) == 1
+
+
+async def test_a_tools_timeout_covers_all_its_attempts() -> None:
+    @tool(retry=flotilla.Retry(None, delay=1))
+    @agents.function_tool(timeout=5)
+    async def poll() -> None:
+        raise ConnectionError
+
+    assert "timed out" in await result_of(output(shop(tools=[poll])), "poll")

@@ -496,8 +496,8 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
             options = dataclasses.replace(options, retry=dataclasses.replace(retry, retry_if=_unless_invalid(retry)))
         self._inner, self._options = inner, options
         self._timeout: float | None = None
-        #: An interrupted at-most-once call ends its agent instead.
-        self.keeps_time = not options.inline and not options.at_most_once
+        #: An interrupted at-most-once call ends its agent instead, and only the SDK's timer covers all attempts.
+        self.keeps_time = not (options.inline or options.at_most_once or options.retry)
         self.function = getattr(inner, "__wrapped__", inner.on_invoke_tool)
         self._closure = self.function if in_workflow() else None
         self._invoke_tool_impl = getattr(inner.on_invoke_tool, "_invoke_tool_impl", inner.on_invoke_tool)
@@ -565,7 +565,7 @@ class _Invoker(_FailureHandlingFunctionToolInvoker):
             try:
                 async with asyncio.timeout(self._timeout) as timer:
                     outcome = self._dump(await self._invoke_tool_impl(own, input))
-            except TimeoutError:
+            except Exception:
                 if not timer.expired():
                     raise
                 outcome = {"output": "ToolTimeoutError", "hasTimedOut": True}

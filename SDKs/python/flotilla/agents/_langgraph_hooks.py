@@ -34,7 +34,7 @@ from ..errors import WrongState
 from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
 from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
-from ._langgraph_answers import answers_of, asking_as
+from ._langgraph_answers import answers_of
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids
 from ._langgraph_nodes import has_idle_timeout
@@ -227,9 +227,9 @@ def _in_node(config: Any) -> Iterator[None]:
         running_node.set(config)
         if (own := _requests(config).setdefault(run.task_id, Requests())) not in holders:
             enclosing_requests.set((*holders, own))
-        if (pad := config["configurable"].get(SCRATCHPAD)) is not None and (outer is None or run_of(outer) is not run):
-            answers_of(run.task_id).attach(pad)
-            asking = asking_as(None)
+        if SCRATCHPAD in config["configurable"] and (outer is None or run_of(outer) is not run):
+            answers_of(run.task_id).attach(config["configurable"])
+            asking = answers_of(run.task_id).asking_as(None)
     try:
         with asking:
             yield

@@ -19,7 +19,7 @@ from ..errors import WrongState
 from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
 from ._calls import refuse
-from ._langgraph_answers import asking_as
+from ._langgraph_answers import answers_of
 from ._langgraph_repeats import SCRATCHPAD, failed_tasks, interrupted_tasks, node_of, run_of, running_node
 from ._replay import YIELDS_MAX, count, local
 
@@ -250,7 +250,7 @@ async def once(
     async def call() -> Any:
         _parent.set(slot)
         started_tools.set(started)
-        with asking_as(slot):
+        with answers_of(run.task_id).asking_as(slot):
             result = await start(_noting_counters(config, drawn))
         for each in failed:
             each.is_handled = not each.task.cancelled()
