@@ -5,6 +5,7 @@ import collections
 import contextlib
 import copy
 import dataclasses
+import enum
 import random
 from collections.abc import Collection
 from typing import Any
@@ -41,18 +42,23 @@ class Basket:
 
 def asker(name: str, act: Any, count: int, inline: Collection[int] = (), **options: Any) -> Any:
     """Returns a function that runs `act` with a context in parallel tools, which have numbers."""
-    kind = {"pydantic-ai": RunContext[Any], "openai-agents": agents.RunContextWrapper[Any]}.get(name, ToolRuntime[Any])
 
     def declare(number: int) -> Any:
-        async def tool(runtime: kind) -> str:
-            """Acts."""
+        async def tool(runtime) -> str:
             await act(runtime.deps if name == "pydantic-ai" else runtime.context, number)
             return "ok"
 
-        tool.__name__ = f"t{number}"
         return tool
 
-    tools, script = [*map(declare, range(count))], " ".join(f"t{number}" for number in range(count))
+    return asker_of(name, [*map(declare, range(count))], inline, **options)
+
+
+def asker_of(name: str, tools: list[Any], inline: Collection[int] = (), **options: Any) -> Any:
+    """Like `asker`, with functions that take the framework's own object."""
+    kind = {"pydantic-ai": RunContext[Any], "openai-agents": agents.RunContextWrapper[Any]}.get(name, ToolRuntime[Any])
+    for number, each in enumerate(tools):
+        each.__name__, each.__doc__, each.__annotations__["runtime"] = f"t{number}", "Acts.", kind
+    script = " ".join(each.__name__ for each in tools)
     if name == "pydantic-ai":
         agent = typed.shop(Durability(tools={f"t{n}": ToolOptions(inline=True) for n in inline}), tools=tools)
         return lambda context: agent.run(script, deps=context)
@@ -185,6 +191,7 @@ async def test_a_change_through_a_bound_method_or_a_private_alias_is_recorded() 
     assert await result_of(shop) == ["a", "b"]
 
 
+@pytest.mark.usefixtures("hidden_changes")
 async def test_a_retry_that_reorders_changes_does_not_double_them() -> None:
     async def fail_once(basket: Basket, number: int) -> None:
         basket.items.append("first")
@@ -401,3 +408,19 @@ async def test_the_lost_changes_of_an_interrupted_tool_are_reported(caplog):
     await result_of(shop)
     assert "count" in caplog.text
     caplog.clear()
+
+
+class Status(enum.StrEnum):
+    BLOCKED = "blocked"
+
+
+async def test_an_enum_keeps_its_class_in_a_member_without_a_type():
+    async def act(basket, number):
+        basket.client["status"] = Status.BLOCKED
+
+    async def shop(_):
+        await ask(basket := Basket(client={}))
+        return basket.client["status"] is Status.BLOCKED
+
+    ask = asker("pydantic-ai", act, 1)
+    assert await result_of(shop)

@@ -179,7 +179,7 @@ async def test_a_thread_without_a_checkpoint_cannot_be_resumed():
         await result_of(lambda _: graph_with(tool(confirm, inline=True)).ainvoke(Command(resume="yes"), THREAD))
 
 
-@pytest.mark.parametrize("part", ["message", "object"])
+@pytest.mark.parametrize("part", ["message", "call", "object"])
 async def test_a_tool_cannot_change_a_shared_part_of_the_state(part):
     class Cart:
         def __init__(self):
@@ -190,6 +190,8 @@ async def test_a_tool_cannot_change_a_shared_part_of_the_state(part):
         """Edits."""
         if part == "message":
             state["messages"][0].content = "removed"
+        elif part == "call":
+            state["messages"][0].tool_calls[0]["args"]["note"] = "seen"
         else:
             state["cart"].items.append("tea")
 

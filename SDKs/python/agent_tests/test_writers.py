@@ -14,11 +14,15 @@ import flotilla
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import openai_agents
-from flotilla.agents._writers import changes_context
+from flotilla.agents._writers import access_of
 from shops import SHOPS, result_of
-from test_context import asker
+from test_context import asker, asker_of
 
 pytestmark = pytest.mark.flotilla
+
+
+def changes_context(function, context):
+    return access_of(function, context) == "writes"
 
 
 @dataclasses.dataclass
@@ -45,6 +49,9 @@ class Shop:
 
     def record(self, text):
         self.log.append(text)
+
+    def sell(self, text):
+        self.left -= 1
 
     def connect(self):
         self._connection = object()
@@ -312,3 +319,51 @@ def test_a_tool_without_source_may_change_any_recorded_member():
     assert changes_context(eval("lambda ctx: None"), Shop())
     assert changes_context(None, Shop())
     assert not changes_context(None, object())
+
+
+class Outlet(Shop):
+    def record(self, text):
+        super().sell(text)
+
+
+class Clerk:
+    def __init__(self, shop):
+        self.shop = shop
+
+
+def hands_the_context_to_an_object(ctx):
+    Clerk(ctx.deps).sell()
+
+
+def counts_before_it_appends(ctx):
+    if not len(ctx.deps):
+        ctx.deps.log.append("a")
+
+
+def matches_a_member(ctx):
+    match ctx.deps:
+        case Shop(stock=stock):
+            stock["a"] -= 1
+
+
+@pytest.mark.parametrize(
+    "function", [only_appends, hands_the_context_to_an_object, counts_before_it_appends, matches_a_member]
+)
+def test_a_change_is_found_through_super_a_constructor_or_a_use_of_the_whole_context(function):
+    assert changes_context(function, Outlet() if function is only_appends else Shop())
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_tool_that_reads_sees_the_change_of_an_earlier_call(name):
+    async def select(runtime):
+        (runtime.deps if name == "pydantic-ai" else runtime.context).left = 7
+
+    async def charge(runtime):
+        charged.append((runtime.deps if name == "pydantic-ai" else runtime.context).left)
+
+    async def workflow(_):
+        await ask(Shop())
+
+    ask, charged = asker_of(name, [select, charge]), []
+    await result_of(workflow)
+    assert charged == [7]

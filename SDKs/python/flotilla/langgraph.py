@@ -57,7 +57,7 @@ from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_
 from .agents._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model
-from .agents._writers import changes_context
+from .agents._writers import access_of
 from .errors import Rejected, WrongState
 
 __all__ = ["checkpointer", "model", "tool"]
@@ -313,7 +313,7 @@ def _durable_tool(options: Options, needs_approval: bool, timeout: Duration | No
         async def start(counting: Any) -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
             decision = "invalid" if arguments is None else "inline" if options.inline else "step"
-            denied = await denial(call, decision, writes=changes_context(source, context))
+            denied = await denial(call, decision, use=access_of(source, context))
             if denied is not None:
                 return _Denied(denied)
             if options.at_most_once:

@@ -70,7 +70,7 @@ from .agents._outputs import argument_defaults, complete_arguments, parsed, pend
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model, is_server_failure, unfinished
 from .agents._untyped import from_classes, with_classes
-from .agents._writers import changes_context
+from .agents._writers import access_of
 from .errors import FlotillaError, WorkflowCodeError
 
 __all__ = ["mcp_server", "model", "run", "session", "tool"]
@@ -420,8 +420,8 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             start = invoker.start_for(call.arguments)
         else:
             start = "inline" if function_tool._is_agent_tool else "step"
-        writes = isinstance(invoker, _Invoker) and changes_context(invoker.function, context.context)
-        if (denied := await denial(call, start, context.context, writes)) is not None:
+        use = access_of(invoker.function, context.context) if isinstance(invoker, _Invoker) else None
+        if (denied := await denial(call, start, context.context, use)) is not None:
             return _FunctionToolInvocationResult(denied.reason, is_sdk_generated_error=True)
         if isinstance(invoker, _Invoker) and invoker.keeps_time and function_tool.timeout_seconds is not None:
             running = copy.copy(function_tool)

@@ -39,14 +39,14 @@ from .agents._aliases import copied
 from .agents._approvals import approve, denial
 from .agents._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
 from .agents._connections import guard_connections
-from .agents._context import own_context, unchangeable
+from .agents._context import Access, own_context, unchangeable
 from .agents._decisions import decisions
 from .agents._outputs import argument_defaults, restored, with_defaults
 from .agents._pydantic_outputs import Processing, output_functions, processing
 from .agents._pydantic_steps import counting, detached, step_checks, tool_usage
 from .agents._replay import digest, stable_id
 from .agents._retries import check_finish, for_model, unfinished
-from .agents._writers import changes_context
+from .agents._writers import access_of
 from .errors import InvalidInput, Rejected, RunCancelled, StepFailed, StepTimedOut, TimedOut, Unencodable
 
 __all__ = ["Durability", "ToolOptions"]
@@ -103,9 +103,9 @@ class _Denied(Exception):
     """Carries the reason of a recorded denial out of a toolset."""
 
 
-async def _admitted(name: str, ctx: RunContext[Any], start: str, writes: bool = False) -> ToolCall:
+async def _admitted(name: str, ctx: RunContext[Any], start: str, use: Access = None) -> ToolCall:
     call = _call_of(ctx._tool_call) if ctx._tool_call else ToolCall(ctx.tool_call_id or "", name, None)
-    if (denied := await denial(call, start, ctx.deps, writes)) is not None:
+    if (denied := await denial(call, start, ctx.deps, use)) is not None:
         raise _Denied(denied.reason)
     return call
 
@@ -211,7 +211,7 @@ class _Backend(durable.JournalCallableOperationBackend[Options]):
                 raise interrupted(name)
             return outcome
 
-        call = await _admitted(name, ctx, "step", changes_context(function := self.functions.get(name), ctx.deps))
+        call = await _admitted(name, ctx, "step", access_of(function := self.functions.get(name), ctx.deps))
         if call.name != name and not self.tools.get(call.name, options).inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
             options = self.tools.get(call.name, options).around(function)

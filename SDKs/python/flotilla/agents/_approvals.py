@@ -15,7 +15,7 @@ from .._runs import Run
 from .._session import path
 from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut
 from ._agent_runs import noting, proceed
-from ._context import is_writer
+from ._context import Access, access
 from ._decisions import decisions
 from ._events import ApprovalAnswer, ApprovalRequest, ToolCall, events, has_large_number
 from ._replay import digest
@@ -58,21 +58,21 @@ async def approve(call: ToolCall, timeout: Duration | None, context: object = No
     return ApprovalAnswer("", True, "") if answer is None else answer
 
 
-async def denial(call: ToolCall, start: str, context: object = None, writes: bool = False) -> ApprovalAnswer | None:
+async def denial(call: ToolCall, start: str, context: object = None, use: Access = None) -> ApprovalAnswer | None:
     """Precedes each start of a tool. If an earlier execution has asked instead, that answer holds."""
-    while answer := await _decided(call, start, writes or None, context):
+    while answer := await _decided(call, start, use, context):
         pass
     return answer
 
 
-async def _decided(call: ToolCall, wanted: str, detail: float | None, context: object) -> ApprovalAnswer | None:
+async def _decided(call: ToolCall, wanted: str, detail: Any, context: object) -> ApprovalAnswer | None:
     proceed()
     with noting():
         decision, detail = await decisions().decide(call, wanted, detail, context)
         if decision == "ask":
             return await _ask(call.name, call.arguments, call.call_id, detail)
         # A deploy may edit a tool's body, and past calls must keep their order.
-        is_writer.set(decision == "step" and bool(detail))
+        access.set(detail if decision == "step" else None)
         return None
 
 

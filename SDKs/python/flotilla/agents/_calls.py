@@ -18,7 +18,7 @@ from .._steps import Retry, Step, step
 from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, Unencodable, WrongState
 from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool, unrepeated
 from ._approvals import withdrawable
-from ._context import Changes, lock_holders, lock_of, lost, watching_captures
+from ._context import Changes, await_writers, lock_holders, lock_of, lost, watching_captures
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed
@@ -270,7 +270,7 @@ async def call_tool(
     async def run() -> Any:
         try:
             lock = lock_of(context, None if options.inline else (call.name, identity[1]))
-            has_to_wait = lock is not None and lock.locked()
+            has_to_wait = await await_writers(context) or (lock is not None and lock.locked())
             async with lock or contextlib.nullcontext():
                 if has_to_wait:
                     # The hooks after the previous call may change the context too.

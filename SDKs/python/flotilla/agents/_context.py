@@ -12,7 +12,7 @@ import typing
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from enum import Enum
-from typing import Any
+from typing import Any, Literal
 
 from pydantic import BaseModel, SecretStr
 
@@ -27,12 +27,14 @@ from ._merges import MISSING, Merge, conflict
 from ._replay import local
 from ._untyped import from_classes, with_classes
 
+Access = Literal["reads", "writes"] | None
+
 #: In a tool's step: the context to give to the tool.
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
 #: The inline tools around the running code that hold a context's lock. Their delegates share another one.
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
-#: Whether the tool that starts in this task changes its context, according to its recorded decision.
-is_writer = ContextVar("flotilla.is_writer", default=False)
+#: How the tool that starts in this task uses its context, according to its recorded decision.
+access: ContextVar[Access] = ContextVar("flotilla.access", default=None)
 #: Gets the members that the steps of the running call change, with their former JSON.
 changed_members: ContextVar[dict[str, bytes | None] | None] = ContextVar("flotilla.changed_members", default=None)
 _LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore"})
@@ -64,8 +66,20 @@ def lock_of(context: Any, call: object, use: str = "step") -> asyncio.Lock | Non
     )
     if context is None or (call is None and not has_lock):
         return None
-    key = "context lock", use, id(context), lock_holders.get(), None if has_lock or is_writer.get() else call
+    return _lock(context, use, None if has_lock or access.get() == "writes" else call)
+
+
+def _lock(context: object, use: str, call: object) -> asyncio.Lock:
+    key = "context lock", use, id(context), lock_holders.get(), call
     return local(key, lambda: (context, asyncio.Lock()))[1]
+
+
+async def await_writers(context: object) -> bool:
+    """Precedes a call that only reads, so that it sees the changes of earlier calls. Returns whether it has waited."""
+    if context is None or access.get() != "reads" or not (lock := _lock(context, "step", None)).locked():
+        return False
+    async with lock:
+        return True
 
 
 def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
@@ -169,6 +183,12 @@ def _decoded(context: object, name: str, plain: Any) -> Any:
     return convert(decode, plain)
 
 
+def _is_same(back: object, value: object) -> bool:
+    """An enum may equal its plain value."""
+    enums = [sum(isinstance(part, Enum) for _, part in walk(each)) for each in (back, value)]
+    return back == value and enums[0] >= enums[1]
+
+
 def _warn_of_losses(name: str, value: object, back: object) -> None:
     returned = dict(walk(back))
     for path, part in walk(value):
@@ -204,7 +224,7 @@ class Changes:
                 if value is MISSING:
                     return change
                 with contextlib.suppress(ValueError, TypeError):
-                    if encoded is not None and (back := _decoded(own, name, plain := parse(encoded))) == value:
+                    if encoded is not None and _is_same(back := _decoded(own, name, plain := parse(encoded)), value):
                         _warn_of_losses(name, value, back)
                         return change | {"value": plain, "moves": moves}
                 with contextlib.suppress(ValueError, TypeError):
@@ -226,7 +246,8 @@ class Changes:
                     warn(f"a tool has set {name} of its context, and only that call sees it; that suits a cache")
                     continue
                 raise Unencodable(
-                    f"a tool has set {name!r} of its context, which a replay cannot restore; make it a public field"
+                    f"a tool has set {name!r} of its context, which a replay cannot restore; "
+                    "make it a public field that is not excluded"
                 )
             # This is no error, because the object may be a service that outlives the run.
             for name, data in _shared_data(own, self._names, aliases.unrecorded_members()).items():

@@ -69,10 +69,10 @@ class Decisions:
         if run is not None:
             run.on_end = functools.partial(self._end, run)
 
-    async def decide(self, call: ToolCall, wanted: str, detail: float | None, context: object) -> list[Any]:
+    async def decide(self, call: ToolCall, wanted: str, detail: object, context: object) -> list[Any]:
         """Returns the decision to follow, and its detail. A replay may differ only in whether it asks.
 
-        The detail is an approval's timeout, or whether a step changes its context.
+        The detail is an approval's timeout, or how a step uses its context.
         A framework that runs approved calls after their siblings passes their `context`, since the order matters then.
         """
         key, run = digest(call), owner()
@@ -121,7 +121,7 @@ class Decisions:
         if (recorded := (await self._fix(entry, wanted, time))[0]) != wanted:
             required("an agent").doubt(_difference(entry.call, recorded, wanted))
 
-    async def _fix(self, entry: _Open, wanted: str, detail: float | None = None) -> list[Any]:
+    async def _fix(self, entry: _Open, wanted: str, detail: object = None) -> list[Any]:
         execution, key, place = required("an agent"), entry.key, len(entry.decisions)
         entry.decisions.append(wanted)
         async with self._lock:

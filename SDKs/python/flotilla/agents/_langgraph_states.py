@@ -55,10 +55,5 @@ def _content(state: Any) -> dict[str, bytes]:
 
 
 def _texts(messages: Any) -> int:
-    """Stands for a conversation within this process."""
-    return hash(
-        tuple(
-            str([getattr(each, name, None) for name in ("content", "name", "additional_kwargs", "response_metadata")])
-            for each in messages
-        )
-    )
+    """Stands for a conversation within this process. LangGraph may give a message its ID meanwhile."""
+    return hash(tuple(repr(getattr(each, "__dict__", {}) | {"id": None}) for each in messages))

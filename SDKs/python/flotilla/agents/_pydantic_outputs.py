@@ -22,7 +22,7 @@ from ._events import ToolCall
 from ._pydantic_steps import counting
 from ._replay import digest
 from ._untyped import from_classes, with_classes
-from ._writers import changes_context
+from ._writers import access_of
 
 _execute, _execute_action = _output.execute_output_function, _output.execute_choice_action
 
@@ -89,7 +89,7 @@ async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunCo
     await denial(
         ToolCall(call_id, name, conversation),
         "inline" if options.inline else "step",
-        writes=changes_context(function, ctx.deps),
+        use=access_of(function, ctx.deps),
     )
     if options.inline:
         return await call(ctx)

@@ -18,7 +18,7 @@ from typing import Any
 
 from .._steps import Step
 from ._aliases import containers_of, parts_of
-from ._context import encoded_members, public_members
+from ._context import Access, encoded_members, public_members
 
 #: The attributes under which the frameworks pass a context.
 _HOLDERS = frozenset({"deps", "context"})
@@ -72,7 +72,7 @@ class _Search:
     def __init__(self, tool: object, context: object) -> None:
         self._context, self._seen = context, set[object]()
         self._packages = {_package_of(getattr(tool, "func", tool)), _package_of(type(context))}
-        self.writes = self.appends = self.reads = False
+        self.writes = self.appends = self.reads = self.has_context = False
         #: Whether the source of a function is unknown.
         self.is_blind = tool is None
 
@@ -82,7 +82,8 @@ class _Search:
 
     @functools.cached_property
     def _classes(self) -> set[type]:
-        return {type(self._context), *map(type, containers_of(public_members(self._context)))}
+        kinds = {type(self._context), *map(type, containers_of(public_members(self._context)))}
+        return {base for kind in kinds for base in kind.__mro__}
 
     def visit(self, function: Any, positional: list[_Reach], named: dict[str, _Reach]) -> None:
         """Takes the reach of each argument."""
@@ -99,6 +100,8 @@ class _Search:
             return
         code = function.__code__
         names = dict(zip(code.co_varnames[: code.co_argcount], positional, strict=False)) | named
+        if positional and positional[0]:
+            names["super"] = positional[0]
         if (key := (function, *names.items())) in self._seen:
             return
         self._seen.add(key)
@@ -110,6 +113,8 @@ class _Search:
             names |= found
         callees = [node.func for node in nodes if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute)]
         unread = {*callees, *(part for each in callees if each.attr in _APPENDS for part in _receivers(each))}
+        owners = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript)}
+        owners |= {node.value for node in nodes if isinstance(node, ast.keyword) and node.arg in _HOLDERS}
         for node in nodes:
             match node:
                 case ast.Call():
@@ -121,7 +126,9 @@ class _Search:
                 case ast.Subscript(owner, _, ast.Store() | ast.Del()):
                     self.writes |= bool(self._reach(owner, names))
                 case ast.Attribute() | ast.Subscript() | ast.Name() if node not in unread:
-                    self.reads |= self._reach(node, names) in (_Reach.FLAT, _Reach.DEEP)
+                    reach = self._reach(node, names)
+                    self.has_context |= reach == _Reach.CONTEXT
+                    self.reads |= reach >= _Reach.FLAT and not (reach == _Reach.CONTEXT and node in owners)
 
     def _is_library(self, function: types.FunctionType) -> bool:
         """Whether a function is installed apart from the tool and the context. Frameworks are too large to search."""
@@ -138,6 +145,11 @@ class _Search:
                     targets = [target]
                 case ast.For(each, value) | ast.comprehension(each, value) | ast.withitem(value, ast.expr() as each):
                     targets = [ast.Tuple([each])]
+                case ast.Match(value, cases):
+                    patterns = [
+                        part for each in cases for part in ast.walk(each.pattern) if getattr(part, "name", None)
+                    ]
+                    targets = [ast.Tuple([ast.Name(vars(each)["name"], ast.Store()) for each in patterns])]
                 case _:
                     continue
             reach = self._reach(value, names)
@@ -167,7 +179,7 @@ class _Search:
                 return _Reach.NOTHING
             case ast.Tuple(items) | ast.List(items):
                 return _Reach.DEEP if any(self._reach(each, names) for each in items) else _Reach.NOTHING
-            case ast.Call(ast.Name("cast") | ast.Attribute(_, "cast")):
+            case ast.Call(ast.Name("cast" | "super") | ast.Attribute(_, "cast")):
                 is_alias = True
             case _:
                 is_alias = isinstance(node, ast.IfExp | ast.BoolOp | ast.NamedExpr)
@@ -187,8 +199,10 @@ class _Search:
             return
         callee, given = _resolved(call.func, scope), {*positional, *named.values()}
         self.writes |= name in _CHANGING_FUNCTIONS and any(positional[:1])
-        # A function that is chosen at run time may do anything.
-        self.writes |= callee is None and _Reach.CONTEXT in given and name not in vars(builtins)
+        # A function that is chosen at run time may do anything, and so may an object that keeps the context.
+        self.writes |= (
+            (callee is None or inspect.isclass(callee)) and _Reach.CONTEXT in given and name not in vars(builtins)
+        )
         # A helper can reach the context only through an argument, which may be the framework's own object.
         parameters = caller.__code__.co_varnames[: caller.__code__.co_argcount + caller.__code__.co_kwonlyargcount]
         arguments = [*call.args, *(each.value for each in call.keywords)]
@@ -234,15 +248,19 @@ def _content(cell: types.CellType) -> object:
         return None
 
 
-def changes_context(function: object, context: object) -> bool:
-    """Whether a tool's source changes a recorded member in a way that parallel calls must see. None is any source."""
+def access_of(function: object, context: object) -> Access:
+    """Returns how a tool's source uses the recorded members of its context. None stands for any source."""
     if context is None:
-        return False
-    search = _Search(function, context)
+        return None
+    search, members = _Search(function, context), public_members(context)
     # The file may have changed since its import, and a callee may be any proxy.
     with contextlib.suppress(Exception):
         search.visit(function, [], {})
-    if search.is_blind and encoded_members(public_members(context)):
-        return True
-    has_deque = any(isinstance(each, collections.deque) for each in public_members(context).values())
-    return search.writes or (search.appends and (search.reads or has_deque))
+    has_deque = any(isinstance(each, collections.deque) for each in members.values())
+    if (
+        search.writes
+        or (search.appends and (search.reads or has_deque))
+        or (search.is_blind and encoded_members(members))
+    ):
+        return "writes"
+    return "reads" if search.has_context or search.reads else None
