@@ -356,7 +356,10 @@ def test_a_change_is_found_through_super_a_constructor_or_a_use_of_the_whole_con
 @pytest.mark.parametrize("name", SHOPS)
 async def test_a_tool_that_reads_sees_the_change_of_an_earlier_call(name):
     async def select(runtime):
-        (runtime.deps if name == "pydantic-ai" else runtime.context).left = 7
+        (runtime.deps if name == "pydantic-ai" else runtime.context).left -= 7
+
+    async def select_again(runtime):
+        await select(runtime)
 
     async def charge(runtime):
         charged.append((runtime.deps if name == "pydantic-ai" else runtime.context).left)
@@ -364,6 +367,11 @@ async def test_a_tool_that_reads_sees_the_change_of_an_earlier_call(name):
     async def workflow(_):
         await ask(Shop())
 
-    ask, charged = asker_of(name, [select, charge]), []
+    ask, charged = asker_of(name, [select, select_again, charge]), []
     await result_of(workflow)
-    assert charged == [7]
+    assert charged == [86]
+
+
+def test_a_tool_waits_only_if_it_reads_a_recorded_member():
+    assert access_of(uses_a_client, Shop()) is None
+    assert access_of(only_appends, Shop()) == access_of(delegates, Shop()) == "reads"

@@ -62,7 +62,7 @@ from .agents._calls import (
     request_model,
 )
 from .agents._connections import guard_connections
-from .agents._context import lock_of, own_context
+from .agents._context import await_writers, lock_of, own_context
 from .agents._decisions import needs_same_approvals
 from .agents._openai_mcp import DURABLE, mcp_server
 from .agents._openai_sessions import DurableSession
@@ -428,6 +428,7 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             running.on_invoke_tool, running.timeout_seconds = invoker.timing(function_tool.timeout_seconds), None
         if start == "step" or isinstance(invoker, _Invoker):
             # The wait for the context's lock must not use up a timeout.
+            await await_writers(context.context, "timeout")
             queue = lock_of(
                 context.context, (call.name, digest(call.arguments)) if start == "step" else None, "timeout"
             )

@@ -74,9 +74,9 @@ def _lock(context: object, use: str, call: object) -> asyncio.Lock:
     return local(key, lambda: (context, asyncio.Lock()))[1]
 
 
-async def await_writers(context: object) -> bool:
+async def await_writers(context: object, use: str = "step") -> bool:
     """Precedes a call that only reads, so that it sees the changes of earlier calls. Returns whether it has waited."""
-    if context is None or access.get() != "reads" or not (lock := _lock(context, "step", None)).locked():
+    if context is None or access.get() != "reads" or not (lock := _lock(context, use, None)).locked():
         return False
     async with lock:
         return True

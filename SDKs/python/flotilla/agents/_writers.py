@@ -72,7 +72,9 @@ class _Search:
     def __init__(self, tool: object, context: object) -> None:
         self._context, self._seen = context, set[object]()
         self._packages = {_package_of(getattr(tool, "func", tool)), _package_of(type(context))}
-        self.writes = self.appends = self.reads = self.has_context = False
+        self.writes = self.appends = self.reads = False
+        #: The names that it reads from the context itself, and None if it passes that to a delegate.
+        self.used = set[object]()
         #: Whether the source of a function is unknown.
         self.is_blind = tool is None
 
@@ -113,7 +115,7 @@ class _Search:
             names |= found
         callees = [node.func for node in nodes if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute)]
         unread = {*callees, *(part for each in callees if each.attr in _APPENDS for part in _receivers(each))}
-        owners = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript)}
+        owners = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript | ast.Assign)}
         owners |= {node.value for node in nodes if isinstance(node, ast.keyword) and node.arg in _HOLDERS}
         for node in nodes:
             match node:
@@ -127,7 +129,10 @@ class _Search:
                     self.writes |= bool(self._reach(owner, names))
                 case ast.Attribute() | ast.Subscript() | ast.Name() if node not in unread:
                     reach = self._reach(node, names)
-                    self.has_context |= reach == _Reach.CONTEXT
+                    if not isinstance(node, ast.Name) and self._reach(node.value, names) == _Reach.CONTEXT:
+                        self.used.add(
+                            node.attr if isinstance(node, ast.Attribute) else getattr(node.slice, "value", None)
+                        )
                     self.reads |= reach >= _Reach.FLAT and not (reach == _Reach.CONTEXT and node in owners)
 
     def _is_library(self, function: types.FunctionType) -> bool:
@@ -198,6 +203,7 @@ class _Search:
                 self.visit(inspect.getattr_static(kind, name, None), [reach, *positional], named)
             return
         callee, given = _resolved(call.func, scope), {*positional, *named.values()}
+        self.used |= {None} if _Reach.CONTEXT in given else set()
         self.writes |= name in _CHANGING_FUNCTIONS and any(positional[:1])
         # A function that is chosen at run time may do anything, and so may an object that keeps the context.
         self.writes |= (
@@ -263,4 +269,5 @@ def access_of(function: object, context: object) -> Access:
         or (search.is_blind and encoded_members(members))
     ):
         return "writes"
-    return "reads" if search.has_context or search.reads else None
+    used = encoded_members({name: item for name, item in members.items() if search.used & {name, None}})
+    return "reads" if used or search.reads else None
