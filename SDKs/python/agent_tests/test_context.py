@@ -301,6 +301,11 @@ class Customer(pydantic.BaseModel):
     is_verified: bool = pydantic.Field(False, exclude=True)
 
 
+class Visit:
+    def __init__(self):
+        self.user, self.recent = None, collections.deque(["rice"], maxlen=1)
+
+
 class Login(pydantic.BaseModel):
     token: pydantic.SecretStr = pydantic.SecretStr("old")
 
@@ -327,6 +332,8 @@ async def test_a_nested_attribute_that_json_lacks_cannot_be_assigned(kind, name)
     ("kind", "change"),
     [
         (Bill, lambda bill: bill.lines.append("tea")),
+        (Visit, lambda visit: setattr(visit, "user", "ada")),
+        (Visit, lambda visit: visit.recent.append("tea")),
         (lambda: {"tea": float("inf")}, lambda prices: prices.update(tea=3.0)),
         (Login, lambda login: setattr(login, "token", pydantic.SecretStr("new"))),
     ],

@@ -375,3 +375,11 @@ async def test_a_tool_that_reads_sees_the_change_of_an_earlier_call(name):
 def test_a_tool_waits_only_if_it_reads_a_recorded_member():
     assert access_of(uses_a_client, Shop()) is None
     assert access_of(only_appends, Shop()) == access_of(delegates, Shop()) == "reads"
+
+
+def test_a_tool_whose_search_fails_may_change_any_recorded_member():
+    class Proxy:
+        def __getattr__(self, name):
+            raise RuntimeError
+
+    assert changes_context(Proxy(), Shop())

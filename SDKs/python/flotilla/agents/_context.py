@@ -91,33 +91,36 @@ def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
     return encoded
 
 
+def _leaf(part: object) -> object:
+    """Returns a value's own data, or else its class."""
+    if isinstance(part, SecretStr):
+        return part.get_secret_value()
+    if isinstance(part, set | frozenset | collections.deque):
+        return [*map(_outline, part)]
+    return part if isinstance(part, str | int | float | Enum | None) or is_data(part) else type(part)
+
+
 def _outline(value: object) -> str:
     """Stands for the data in a value within this process. It includes those without JSON, such as secrets and NaN."""
-
-    def leaf(part: object) -> object:
-        if isinstance(part, SecretStr):
-            return part.get_secret_value()
-        if isinstance(part, set | collections.deque):
-            return len(part)
-        return part if isinstance(part, str | int | float | Enum | None) or is_data(part) else type(part)
-
     containers = containers_of({"": [value]})
-    return repr([[(leaf(key), leaf(part)) for key, part in (parts_of(each) or {}).items()] for each in containers])
+    return repr([[(_leaf(key), _leaf(part)) for key, part in (parts_of(each) or {}).items()] for each in containers])
 
 
 def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> dict[str, str]:
     """Returns the outlines of the unrecorded members, and of the public members of objects that are shared."""
+
+    def is_opaque(value: object) -> bool:
+        return parts_of(value) is None and _leaf(value) is type(value)
+
     data: dict[str, str] = {}
     copies = {id(item) for name, item in public_members(context).items() if name in names}
     for name, item in () if _is_client(context) else (_attributes(context) | nested).items():
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
-            if id(item) not in copies and item is not None:
-                inner = {f"{name}.{key}": each for key, each in public_members(item).items() if each is not None}
-                data |= {
-                    path: _outline(each)
-                    for path, each in (inner if parts_of(item) is None and inner else {name: item}).items()
-                }
+            if id(item) not in copies:
+                inner = {f"{name}.{key}": each for key, each in public_members(item).items()}
+                parts = inner if is_opaque(item) else {name: item}
+                data |= {path: _outline(each) for path, each in parts.items() if not is_opaque(each)}
     return data
 
 

@@ -97,7 +97,7 @@ class _Call:
 
 
 class _Remembered:
-    """Ends remembered calls in their first order, because LangGraph numbers interrupts and subgraphs by arrival."""
+    """Ends remembered calls in their first order, because LangGraph numbers a node's own calls by arrival."""
 
     def __init__(self) -> None:
         self._loop = required("a node")

@@ -6,7 +6,6 @@ A wrong guess only costs parallelism, so any value that is computed from the con
 import ast
 import builtins
 import collections
-import contextlib
 import enum
 import functools
 import inspect
@@ -70,13 +69,16 @@ class _Search:
     """Follows a context through a function, its callees with dotted names, and the context's methods."""
 
     def __init__(self, tool: object, context: object) -> None:
-        self._context, self._seen = context, set[object]()
-        self._packages = {_package_of(getattr(tool, "func", tool)), _package_of(type(context))}
+        self._tool, self._context, self._seen = tool, context, set[object]()
         self.writes = self.appends = self.reads = False
         #: The names that it reads from the context itself, and None if it passes that to a delegate.
         self.used = set[object]()
         #: Whether the source of a function is unknown.
         self.is_blind = tool is None
+
+    @functools.cached_property
+    def _packages(self) -> set[str]:
+        return {_package_of(getattr(self._tool, "func", self._tool)), _package_of(type(self._context))}
 
     @functools.cached_property
     def _members(self) -> dict[Any, _Reach]:
@@ -259,9 +261,11 @@ def access_of(function: object, context: object) -> Access:
     if context is None:
         return None
     search, members = _Search(function, context), public_members(context)
-    # The file may have changed since its import, and a callee may be any proxy.
-    with contextlib.suppress(Exception):
+    try:
         search.visit(function, [], {})
+    except Exception:
+        # The file may have changed since its import, and a callee may be any proxy.
+        search.is_blind = True
     has_deque = any(isinstance(each, collections.deque) for each in members.values())
     if (
         search.writes
