@@ -66,8 +66,9 @@ class ChildTest {
 
     @Test
     void requestCancelDoesNotWait() {
-        var slow = workflow("slow", w -> caught(() -> w.receive(WORD)) + " " + w.receive(WORD));
-        assertEquals("CANCELLED later", outputOf(w -> {
+        // A message may overtake a cancellation that it follows within milliseconds, so the shield fixes their order.
+        var slow = workflow("slow", w -> w.shielded(() -> w.receive(WORD)) + " " + caught(() -> w.receive(WORD)));
+        assertEquals("later CANCELLED", outputOf(w -> {
             Child<String> child = w.child(slow, null);
             child.requestCancel();
             w.signal(child.id(), WORD, "later");
