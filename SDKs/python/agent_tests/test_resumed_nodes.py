@@ -234,10 +234,11 @@ async def test_a_resumed_node_cannot_change_its_system_prompt_after_a_tool_call(
     assert payments == ["A1"]
 
 
-async def test_an_approval_can_be_answered_after_the_retry_of_a_failed_sibling():
+@pytest.mark.parametrize("replays", [False, True])
+async def test_each_retry_of_a_failed_sibling_asks_for_the_withdrawn_approval_again(replays):
     @flotilla.step
     async def flaky(state) -> None:
-        await has_asked.wait()
+        await has_asked.acquire()
         if errors:
             raise errors.pop()
 
@@ -252,16 +253,22 @@ async def test_an_approval_can_be_answered_after_the_retry_of_a_failed_sibling()
     async def guarded() -> None:
         """Pays."""
 
-    errors, has_asked = [ValueError()], asyncio.Event()
+    errors, has_asked = [ValueError(), ValueError()], asyncio.Semaphore(0)
     builder = StateGraph(dict).add_node("flaky", flaky).add_node(ask).add_edge(START, "flaky").add_edge(START, "ask")
-    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True, replay_always=replays) as node:
         (request,) = await events_of(run := await node.start(shop), count=1)
-        has_asked.set()
-        with pytest.raises(flotilla.RunFailed):
-            await run.result()
-        await run.retry()
+        for count in (3, 5):
+            has_asked.release()
+            with pytest.raises(flotilla.RunFailed):
+                await run.result()
+            await run.retry()
+            *_, withdrawal, again = await events_of(run, count=count)
+            assert (withdrawal.id, withdrawal.approved, again.id) == (request.id, False, request.id)
+            assert isinstance(again, flotilla.agents.ApprovalRequest)
+        has_asked.release()
         await flotilla.agents.answer(run, request.id, True)
         await run.result()
+        assert [each.type for each in await events_of(run)][5:] == ["approval_answer", "tool_call", "tool_result"]
 
 
 async def test_a_later_node_may_pay_after_an_update_has_answered_for_an_earlier_one(pay, payments):
