@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import dataclasses
 import functools
-import re
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
@@ -22,39 +21,34 @@ from pydantic_ai import (
 )
 from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import EventStreamHandler
-from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError, ModelEmptyResponseError
+from pydantic_ai.exceptions import ModelConnectionError, ModelEmptyResponseError
 from pydantic_ai.models import Model
-from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolset
+from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
 
-from ._attempts import current_step
 from ._encoding import Duration
 from ._execution import in_workflow, running
 from ._logging import is_replaying
 from ._messages import awakeable
 from ._records import now, sleep
-from ._steps import Retry, Step
-from .agents import MODEL_RETRY, ToolCall, text_writer
-from .agents._agent_runs import agent_run, interrupted
-from .agents._aliases import copied
-from .agents._approvals import approve, denial
-from .agents._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
+from ._steps import Retry
+from .agents import MODEL_RETRY, _pydantic_backend, text_writer
+from .agents._agent_runs import agent_run
+from .agents._approvals import approve
+from .agents._calls import Options, check_plain_call, record, refuse
 from .agents._connections import guard_connections
-from .agents._context import Access, own_context, unchangeable
+from .agents._context import own_context, unchangeable
 from .agents._decisions import decisions
-from .agents._outputs import argument_defaults, restored, with_defaults
+from .agents._outputs import with_defaults
+from .agents._pydantic_backend import Backend, Denied, call_of, function_of, identity_of
 from .agents._pydantic_outputs import Processing, output_functions, processing
-from .agents._pydantic_steps import counting, detached, step_checks, tool_usage
-from .agents._replay import digest, stable_id
+from .agents._pydantic_steps import detached, step_checks, tool_usage
+from .agents._replay import stable_id
 from .agents._retries import check_finish, for_model, unfinished
-from .agents._writers import access_of
-from .errors import InvalidInput, Rejected, RunCancelled, StepFailed, StepTimedOut, TimedOut, Unencodable
+from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
 
 __all__ = ["Durability", "ToolOptions"]
 
 ToolOptions = Options
-
-#: pydantic-ai keeps only the text of a tool's timeout, and of an MCP request that got no answer.
-_UNANSWERED = re.compile(r"Timed out after \S+ seconds\.|Request 'tools/call' timed out|Connection closed")
 
 #: Those of the running agent and of its run.
 _output_schemas: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.output_schemas", default=())
@@ -63,162 +57,6 @@ _output_schemas: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.output_schem
 def _clock() -> datetime:
     """Stamps messages with the workflow's time, so that they are equal in a replay."""
     return datetime.fromtimestamp(execution.time(), UTC) if (execution := running()) else datetime.now(UTC)
-
-
-def _shown(outcome: dict[str, Any]) -> tuple[object, bool] | None:
-    if outcome["kind"] in ("approval_required", "call_deferred"):
-        return None
-    if "result" not in outcome:
-        return outcome.get("message", outcome["kind"]), True
-    result = outcome["result"]
-    return result.get("return_value", result) if isinstance(result, dict) else result, False
-
-
-def _identity(history: list[messages.ModelMessage]) -> str:
-    """Identifies a request by what users and tools have said. The order of results depends on approvals."""
-    parts = [part for message in history for part in message.parts]
-    # Other results may hold sets, whose order differs between processes.
-    results = [each for each in parts if isinstance(each, messages.ToolReturnPart) and isinstance(each.content, str)]
-    questions = [each.content for each in parts if isinstance(each, messages.UserPromptPart)]
-    return digest([questions, [each.content for each in sorted(results, key=lambda each: each.tool_call_id)]])
-
-
-def _answered(history: list[messages.ModelMessage]) -> set[object]:
-    return {getattr(part, "tool_call_id", None) for each in history if each.kind == "request" for part in each.parts}
-
-
-def _call_of(part: messages.ToolCallPart) -> ToolCall:
-    return ToolCall(part.tool_call_id, part.tool_name, part.args_as_dict())
-
-
-def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
-    """Returns the calls of a response. The record of a stream holds it in other objects."""
-    while "parts" not in recorded and "response" in recorded:
-        recorded = recorded["response"]
-    parts = [each for each in recorded.get("parts", ()) if each["part_kind"] == "tool-call"]
-    return [_call_of(messages.ToolCallPart(each["tool_name"], each["args"], each["tool_call_id"])) for each in parts]
-
-
-class _Denied(Exception):
-    """Carries the reason of a recorded denial out of a toolset."""
-
-
-async def _admitted(name: str, ctx: RunContext[Any], start: str, use: Access = None) -> ToolCall:
-    call = _call_of(ctx._tool_call) if ctx._tool_call else ToolCall(ctx.tool_call_id or "", name, None)
-    if (denied := await denial(call, start, ctx.deps, use)) is not None:
-        raise _Denied(denied.reason)
-    return call
-
-
-def _resembles_file(result: object) -> bool:
-    if isinstance(result, dict):
-        is_file = result.get("kind") == "binary" and {"data", "media_type"} <= result.keys()
-        return is_file or any(map(_resembles_file, result.values()))
-    return isinstance(result, list | tuple) and any(map(_resembles_file, result))
-
-
-_call_function = FunctionToolset.call_tool
-
-
-async def _call_inline(self: Any, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: Any) -> Any:
-    """A capability's hooks come before the toolsets that may still stop a call."""
-    if not in_workflow():
-        if isinstance(function := getattr(self.tools.get(name), "function", None), Step):
-            check_plain_call(name, Options(at_most_once=function._at_most_once))
-        # The attempts of a step would share the arguments.
-        own = tool_args if tool_usage.get() is None else copied(tool_args, {})
-        result = await _call_function(self, name, own, ctx, tool)
-        if tool_usage.get() is not None and _resembles_file(getattr(result, "return_value", result)):
-            raise Unencodable(f"pydantic-ai would restore a dict of tool '{name}' as a file; rename its key 'kind'")
-        return result
-    if tool.tool_def.timeout is not None or self.timeout is not None:
-        refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
-    call = await _admitted(name, ctx, "inline")
-    durability = ctx.agent and Durability.from_agent(ctx.agent)
-    defaults = await argument_defaults(name, tool_args, call.arguments or {})
-    arguments = {key: restored(item, defaults[key]) for key, item in tool_args.items()}
-    return await call_tool(
-        call,
-        lambda: _call_function(self, name, arguments, ctx, tool),
-        Options(inline=True, stream=not durability or durability._tools.get(name, Options()).stream),
-        lambda result: (getattr(result, "return_value", result), False),
-        ctx.deps,
-        waits=(ApprovalRequired, CallDeferred),
-    )
-
-
-FunctionToolset.call_tool = _call_inline  # type: ignore[method-assign]
-
-
-def _function_of(tool: Any) -> object:
-    """Returns the function that gets a tool's context."""
-    while hasattr(tool, "source_tool"):
-        tool = tool.source_tool
-    # A wrapper, such as a prefixed toolset, names itself as the tool's `toolset`.
-    if (schema := getattr(getattr(tool, "call_func", None), "__self__", None)) is not None:
-        return getattr(schema, "function", None)
-    return getattr(tool.toolset, "process_tool_call", None) or tool.toolset.call_tool
-
-
-_list_dynamic = DynamicToolset.get_tools
-#: In a step: gets the functions of the dynamic tools that it lists.
-_listed: ContextVar[dict[str, object] | None] = ContextVar("flotilla.listed", default=None)
-
-
-async def _list_noted(self: Any, ctx: RunContext[Any]) -> Any:
-    tools = await _list_dynamic(self, ctx)
-    if (functions := _listed.get()) is not None:
-        functions.update({name: _function_of(each) for name, each in tools.items()})
-    return tools
-
-
-DynamicToolset.get_tools = _list_noted  # type: ignore[method-assign]
-
-
-class _Backend(durable.JournalCallableOperationBackend[Options]):
-    tools: Mapping[str, Options]
-    functions: dict[str, object]
-    #: Whether workflow code has declared the tools, so that they can capture its variables.
-    is_local: bool
-
-    async def execute(
-        self, *, operation_id: object, name: str, body: Body, cache_key: tuple[Any, ...], config: Options
-    ) -> object:
-        if isinstance(operation_id, durable.ToolsetCallToolId):
-            return await self._call_tool(cache_key[0], cache_key[2], body, config)
-        if isinstance(operation_id, durable.ModelRequestId):
-            agent, history = name.partition("__model.")[0], cache_key[1]
-            try:
-                return await request_model(
-                    lambda: detached(body), config, agent, _identity(history), _answered(history), _calls_in
-                )
-            except StepFailed as error:
-                if not isinstance(error.cause, StepTimedOut):
-                    raise
-                # A fallback takes only pydantic-ai's own errors.
-                raise ModelConnectionError(model_name=name, message=str(error), phase="read") from error
-
-        async def listing() -> Any:
-            _listed.set(self.functions)
-            return await detached(body)
-
-        return await record(name, listing, config)
-
-    async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:
-        async def counted() -> Any:
-            outcome = await counting(ctx, body)
-            if options.at_most_once and outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):
-                raise interrupted(name)
-            return outcome
-
-        call = await _admitted(name, ctx, "step", access_of(function := self.functions.get(name), ctx.deps))
-        if call.name != name and not self.tools.get(call.name, options).inline:
-            # The model knows the tool of a prefixed or renamed toolset by another name.
-            options = self.tools.get(call.name, options).around(function)
-        return await call_tool(call, counted, options, _shown, ctx.deps, closure=function if self.is_local else None)
-
-    def execution_attempt(self) -> int:
-        return current_step().attempt
 
 
 class _Waiter(durable.ExternalEventWaiter):
@@ -283,12 +121,12 @@ class Durability(durable.BaseDurabilityCapability[Any]):
     def in_durable_context(self) -> bool:
         return in_workflow()
 
-    def get_durable_operation_backend(self) -> _Backend:
+    def get_durable_operation_backend(self) -> Backend:
         plain = Options()
         config = durable.RoleBasedOperationConfig(
             model=self._model_options, event=plain, capability=plain, tool=plain, resolve_tool=self._options_of
         )
-        backend = _Backend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
+        backend = Backend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
         backend.tools, backend.functions, backend.is_local = self._tools, self._functions, self._is_local
         return backend
 
@@ -310,7 +148,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         outer, is_local = processing.get(), self._is_local or len({*map(id, _output_schemas.get())}) > 1
         processing.set(
             Processing(
-                ctx, self._tools, self._durable_run_context, lambda: [self.name, _identity(ctx.messages)], is_local
+                ctx, self._tools, self._durable_run_context, lambda: [self.name, identity_of(ctx.messages)], is_local
             )
         )
         try:
@@ -332,7 +170,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         if getattr(operation, "toolset_kind", None) == "dynamic":
             # Only a step knows the function, and a replay does not run that.
             return options
-        self._functions[name] = _function_of(tool)
+        self._functions[name] = function_of(tool)
         return options.around(self._functions[name])
 
     def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any] | None:
@@ -357,7 +195,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             check_plain_call(tool_def.name, self._tools.get(tool_def.name, Options()))
         try:
             return await super().wrap_tool_execute(ctx, call=call, tool_def=tool_def, args=args, handler=handler)
-        except _Denied as denied:
+        except Denied as denied:
             return ToolDenied(str(denied))
 
     def _build_dynamic_toolset(self, toolset: Any) -> Any:
@@ -395,7 +233,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         results = DeferredToolResults()
 
         async def ask(call: messages.ToolCallPart) -> None:
-            answer = await approve(_call_of(call), self._approval_timeout, ctx.deps)
+            answer = await approve(call_of(call), self._approval_timeout, ctx.deps)
             results.approvals[call.tool_call_id] = answer.approved or ToolDenied(answer.reason)
 
         await asyncio.gather(*map(ask, requests.approvals))
@@ -458,6 +296,12 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         return await now("agent") if in_workflow() else None
 
 
+def _tool_options(ctx: RunContext[Any]) -> Mapping[str, Options]:
+    durability = ctx.agent and Durability.from_agent(ctx.agent)
+    return durability._tools if durability else {}
+
+
+_pydantic_backend.install(_tool_options)
 _iterate = Agent.iter
 
 

@@ -1,0 +1,264 @@
+"""Runs the function tools of the OpenAI Agents SDK as steps."""
+
+import asyncio
+import contextlib
+import copy
+import dataclasses
+import functools
+import inspect
+import json
+import re
+import typing
+from collections.abc import Callable
+from typing import Any
+
+import agents
+from agents import FunctionTool, Usage
+from agents.function_schema import FuncSchema, function_schema
+from agents.run_internal import (
+    tool_execution,
+)
+from agents.tool import (
+    _SYNC_FUNCTION_TOOL_MARKER,
+    _FailureHandlingFunctionToolInvoker,
+    _FunctionToolInvocationResult,
+    _invoke_function_tool_with_metadata,
+    default_tool_timeout_error_message,
+    maybe_invoke_function_tool_failure_error_function,
+)
+from agents.tool_context import ToolContext
+from agents.usage import _usage_delta
+from pydantic import TypeAdapter
+from pydantic_core import to_jsonable_python
+
+from .._differences import walk
+from .._execution import in_workflow
+from .._steps import Retry
+from ..errors import WorkflowCodeError
+from ._agent_runs import ends_agent
+from ._approvals import denial
+from ._calls import (
+    Options,
+    call_tool,
+    check_plain_call,
+    is_guarded,
+    mark_blocking,
+    refuse,
+)
+from ._context import await_writers, lock_of, own_context
+from ._events import ToolCall
+from ._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
+from ._replay import digest
+from ._untyped import from_classes, with_classes
+from ._writers import access_of
+
+USAGE = TypeAdapter(Usage)
+#: pydantic restores this zone as a class of its own.
+_UTC = re.compile(r"TzInfo\((0|UTC)\)|datetime\.timezone\.utc")
+#: A longer result is not recorded a second time with its classes.
+_TEXT_WITH_CLASSES_MAX = 100_000
+
+
+async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[Any], arguments: str) -> Any:
+    """Delegates and the tools of MCP servers pass here too, before a tool's timeout starts."""
+    queue, running = None, function_tool
+    if in_workflow():
+        call = ToolCall(context.tool_call_id, function_tool.name, parsed(arguments or "{}"))
+        if isinstance(invoker := function_tool.on_invoke_tool, Invoker):
+            start = invoker.start_for(call.arguments)
+        else:
+            start = "inline" if function_tool._is_agent_tool else "step"
+        use = access_of(invoker.function, context.context) if isinstance(invoker, Invoker) else None
+        if (denied := await denial(call, start, context.context, use)) is not None:
+            return _FunctionToolInvocationResult(denied.reason, is_sdk_generated_error=True)
+        if isinstance(invoker, Invoker) and invoker.keeps_time and function_tool.timeout_seconds is not None:
+            running = copy.copy(function_tool)
+            running.on_invoke_tool, running.timeout_seconds = invoker.timing(function_tool.timeout_seconds), None
+        if start == "step" or isinstance(invoker, Invoker):
+            # The wait for the context's lock must not use up a timeout.
+            await await_writers(context.context, "timeout")
+            queue = lock_of(
+                context.context, (call.name, digest(call.arguments)) if start == "step" else None, "timeout"
+            )
+    outer = is_guarded.get()
+    is_guarded.set(bool(function_tool.tool_output_guardrails))
+    try:
+        async with queue or contextlib.nullcontext():
+            return await _invoke_function_tool_with_metadata(
+                function_tool=running, context=context, arguments=arguments
+            )
+    except _TimedOut:
+        return await _timeout_result(function_tool, context)
+    finally:
+        is_guarded.set(outer)
+
+
+class _TimedOut(Exception):
+    """Carries the recorded timeout of a step out of the tool's error handler."""
+
+
+async def _timeout_result(timed: Any, context: ToolContext[Any]) -> _FunctionToolInvocationResult:
+    """Does what the SDK does when its own timer fires."""
+    facts = {"tool_name": timed.name, "timeout_seconds": timed.timeout_seconds}
+    if timed.timeout_behavior == "raise_exception":
+        raise agents.ToolTimeoutError(**facts) from None
+    if timed.timeout_error_function is None:
+        return _FunctionToolInvocationResult(default_tool_timeout_error_message(**facts), is_sdk_generated_error=True)
+    text = timed.timeout_error_function(context, agents.ToolTimeoutError(**facts))
+    return _FunctionToolInvocationResult(await text if inspect.isawaitable(text) else text)
+
+
+_to_call_args = FuncSchema.to_call_args
+
+
+def _to_completed_call_args(self: FuncSchema, data: Any) -> Any:
+    complete_arguments(vars(data))
+    return _to_call_args(self, data)
+
+
+def _unless_invalid(retry: Retry) -> Callable[[BaseException], bool]:
+    """Only the model can correct its arguments."""
+
+    def may_retry(error: BaseException) -> bool:
+        is_invalid = isinstance(error, agents.ModelBehaviorError) and error.message.startswith("Invalid JSON input")
+        return not is_invalid and (retry.retry_if is None or retry.retry_if(error))
+
+    return may_retry
+
+
+def _is_same(back: object, result: object) -> bool:
+    """Whether a replay restores a result and its text. The order of a set differs between processes."""
+    texts = {_UTC.sub("UTC", str(each)) for each in (back, result)}
+    has_set = any(isinstance(part, set | frozenset) and len(part) > 1 for _, part in walk(result))
+    return type(back) is type(result) and (back == result) is True and len(texts) == 1 and not has_set
+
+
+class Invoker(_FailureHandlingFunctionToolInvoker):
+    """Puts the step inside the tool's error handler, so that a retry sees the errors that become text."""
+
+    def __init__(self, inner: FunctionTool, options: Options) -> None:
+        if (retry := options.retry) is not None:
+            options = dataclasses.replace(options, retry=dataclasses.replace(retry, retry_if=_unless_invalid(retry)))
+        self._inner, self._options = inner, options
+        self._timeout: float | None = None
+        #: An interrupted at-most-once call ends its agent instead, and only the SDK's timer covers all attempts.
+        self.keeps_time = not (options.inline or options.at_most_once or options.retry)
+        self.function = getattr(inner, "__wrapped__", inner.on_invoke_tool)
+        self._closure = self.function if in_workflow() else None
+        self._invoke_tool_impl = getattr(inner.on_invoke_tool, "_invoke_tool_impl", inner.on_invoke_tool)
+
+    def __agents_bind_function_tool__(self, function_tool: FunctionTool) -> "Invoker":
+        return self
+
+    def timing(self, seconds: float) -> "Invoker":
+        """Returns an invoker with a timeout in its step. The SDK's timer would lose the step's changes."""
+        (own := copy.copy(self))._timeout = seconds
+        return own
+
+    def start_for(self, arguments: object) -> str:
+        """Returns the decision for a call. A step records its own validation."""
+        if not self._options.inline:
+            return "step"
+        return "invalid" if self._validated(arguments) is None else "inline"
+
+    def _validated(self, arguments: object) -> dict[str, Any] | None:
+        try:
+            return {} if self._parameters is None else vars(self._parameters.model_validate(arguments))
+        except ValueError:
+            return None
+
+    @functools.cached_property
+    def _parameters(self) -> Any:
+        if self._inner._is_agent_tool or (function := getattr(self._inner, "__wrapped__", None)) is None:
+            return None
+        schema = function_schema(function, name_override="tool", use_docstring_info=False, strict_json_schema=False)
+        return schema.params_pydantic_model
+
+    async def __call__(self, ctx: ToolContext[Any], input: str) -> Any:
+        invoker = self._inner.on_invoke_tool
+        if not in_workflow():
+            check_plain_call(self._inner.name, self._options)
+            return await invoker(ctx, input)
+        try:
+            return await self._call(ctx, input)
+        except Exception as error:
+            # The model would continue after a cancellation, and would repeat a call whose outcome is unknown.
+            is_fatal = ends_agent(error) or isinstance(error, WorkflowCodeError | _TimedOut)
+            if is_fatal or not isinstance(invoker, _FailureHandlingFunctionToolInvoker):
+                raise
+            text = await maybe_invoke_function_tool_failure_error_function(
+                function_tool=self._inner, context=ctx, error=error
+            )
+            if text is None:
+                raise
+            invoker._on_handled_error(self._inner, error, input, ctx)
+            return text
+
+    async def _call(self, ctx: ToolContext[Any], input: str) -> Any:
+        call = ToolCall(ctx.tool_call_id, self._inner.name, parsed(input))
+        if self._options.inline:
+            body = functools.partial(self._invoke_tool_impl, ctx, input)
+            given = parsed(input or "{}")
+            with pending_defaults(await argument_defaults(call.name, self._validated(given) or {}, given)):
+                return await call_tool(call, body, self._options, lambda result: (result, False), ctx.context)
+
+        async def invoke() -> dict[str, Any]:
+            if getattr(self._inner.on_invoke_tool, _SYNC_FUNCTION_TOOL_MARKER, False):
+                mark_blocking()
+            own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
+            own.usage, own.context = copy.deepcopy(before), own_context.get()
+            try:
+                async with asyncio.timeout(self._timeout) as timer:
+                    outcome = self._dump(await self._invoke_tool_impl(own, input))
+            except Exception:
+                if not timer.expired():
+                    raise
+                outcome = {"output": "ToolTimeoutError", "hasTimedOut": True}
+            if own.usage != before:
+                outcome["usage"] = USAGE.dump_python(_usage_delta(before, own.usage), mode="json")
+            return outcome
+
+        outcome = await call_tool(
+            call,
+            invoke,
+            self._options,
+            lambda each: (each["output"], "hasTimedOut" in each),
+            ctx.context,
+            closure=self._closure,
+        )
+        if "usage" in outcome:
+            ctx.usage.add(USAGE.validate_python(outcome["usage"]))
+        if "hasTimedOut" in outcome:
+            raise _TimedOut
+        try:
+            if "withClasses" in outcome:
+                return from_classes(outcome["withClasses"])
+            return self._result.validate_python(outcome["output"]) if "isTyped" in outcome else outcome["output"]
+        except Exception as error:
+            # The model would take this for a failure of the call, and repeat it.
+            refuse(f"the recorded result of tool '{call.name}' does not fit its return annotation: {error}")
+
+    @functools.cached_property
+    def _result(self) -> TypeAdapter[Any]:
+        return TypeAdapter(typing.get_type_hints(self._inner.__wrapped__)["return"])
+
+    def _dump(self, result: object) -> dict[str, Any]:
+        """The model reads `str(result)`, so a result that does not come back equal is recorded as that text."""
+        with contextlib.suppress(Exception):
+            plain = json.loads(json.dumps(to_jsonable_python(result), allow_nan=False))
+            is_structured = agents.ItemHelpers._convert_tool_output_as_structured(result) is not None
+            if repr(plain) == repr(result) or is_structured or self._inner.output_json_schema:
+                return {"output": plain}
+            if _is_same(self._result.validate_python(plain), result):
+                return {"output": plain, "isTyped": True}
+        text = str(result)
+        with contextlib.suppress(Exception):
+            if len(text) <= _TEXT_WITH_CLASSES_MAX and _is_same(from_classes(plain := with_classes(result)), result):
+                return {"output": text, "withClasses": plain}
+        return {"output": text}
+
+
+def install() -> None:
+    """Sets the hooks."""
+    vars(tool_execution)["_invoke_function_tool_with_metadata"] = _invoke_checked
+    FuncSchema.to_call_args = _to_completed_call_args  # type: ignore[method-assign]

@@ -1,0 +1,193 @@
+"""Records the model requests and tool calls that pydantic-ai hands to a durable engine."""
+
+import re
+from collections.abc import Callable, Mapping
+from contextvars import ContextVar
+from typing import Any
+
+from pydantic_ai import RunContext, messages
+from pydantic_ai import durable_exec as durable
+from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError
+from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
+
+from .._attempts import current_step
+from .._execution import in_workflow
+from .._steps import Step
+from ..errors import StepFailed, StepTimedOut, Unencodable
+from ._agent_runs import interrupted
+from ._aliases import copied
+from ._approvals import denial
+from ._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
+from ._context import Access
+from ._events import ToolCall
+from ._outputs import argument_defaults, restored
+from ._pydantic_steps import counting, detached, tool_usage
+from ._replay import digest
+from ._writers import access_of
+
+#: pydantic-ai keeps only the text of a tool's timeout, and of an MCP request that got no answer.
+_UNANSWERED = re.compile(r"Timed out after \S+ seconds\.|Request 'tools/call' timed out|Connection closed")
+
+#: Returns the options of the tools of a run's agent.
+OptionsOf = Callable[[RunContext[Any]], Mapping[str, Options]]
+
+
+def _shown(outcome: dict[str, Any]) -> tuple[object, bool] | None:
+    if outcome["kind"] in ("approval_required", "call_deferred"):
+        return None
+    if "result" not in outcome:
+        return outcome.get("message", outcome["kind"]), True
+    result = outcome["result"]
+    return result.get("return_value", result) if isinstance(result, dict) else result, False
+
+
+def identity_of(history: list[messages.ModelMessage]) -> str:
+    """Identifies a request by what users and tools have said. The order of results depends on approvals."""
+    parts = [part for message in history for part in message.parts]
+    # Other results may hold sets, whose order differs between processes.
+    results = [each for each in parts if isinstance(each, messages.ToolReturnPart) and isinstance(each.content, str)]
+    questions = [each.content for each in parts if isinstance(each, messages.UserPromptPart)]
+    return digest([questions, [each.content for each in sorted(results, key=lambda each: each.tool_call_id)]])
+
+
+def _answered(history: list[messages.ModelMessage]) -> set[object]:
+    return {getattr(part, "tool_call_id", None) for each in history if each.kind == "request" for part in each.parts}
+
+
+def call_of(part: messages.ToolCallPart) -> ToolCall:
+    return ToolCall(part.tool_call_id, part.tool_name, part.args_as_dict())
+
+
+def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
+    """Returns the calls of a response. The record of a stream holds it in other objects."""
+    while "parts" not in recorded and "response" in recorded:
+        recorded = recorded["response"]
+    parts = [each for each in recorded.get("parts", ()) if each["part_kind"] == "tool-call"]
+    return [call_of(messages.ToolCallPart(each["tool_name"], each["args"], each["tool_call_id"])) for each in parts]
+
+
+class Denied(Exception):
+    """Carries the reason of a recorded denial out of a toolset."""
+
+
+async def _admitted(name: str, ctx: RunContext[Any], start: str, use: Access = None) -> ToolCall:
+    call = call_of(ctx._tool_call) if ctx._tool_call else ToolCall(ctx.tool_call_id or "", name, None)
+    if (denied := await denial(call, start, ctx.deps, use)) is not None:
+        raise Denied(denied.reason)
+    return call
+
+
+def _resembles_file(result: object) -> bool:
+    if isinstance(result, dict):
+        is_file = result.get("kind") == "binary" and {"data", "media_type"} <= result.keys()
+        return is_file or any(map(_resembles_file, result.values()))
+    return isinstance(result, list | tuple) and any(map(_resembles_file, result))
+
+
+_call_function = FunctionToolset.call_tool
+
+
+async def _call_inline(
+    options_of: OptionsOf, self: Any, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: Any
+) -> Any:
+    """A capability's hooks come before the toolsets that may still stop a call."""
+    if not in_workflow():
+        if isinstance(function := getattr(self.tools.get(name), "function", None), Step):
+            check_plain_call(name, Options(at_most_once=function._at_most_once))
+        # The attempts of a step would share the arguments.
+        own = tool_args if tool_usage.get() is None else copied(tool_args, {})
+        result = await _call_function(self, name, own, ctx, tool)
+        if tool_usage.get() is not None and _resembles_file(getattr(result, "return_value", result)):
+            raise Unencodable(f"pydantic-ai would restore a dict of tool '{name}' as a file; rename its key 'kind'")
+        return result
+    if tool.tool_def.timeout is not None or self.timeout is not None:
+        refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
+    call = await _admitted(name, ctx, "inline")
+    defaults = await argument_defaults(name, tool_args, call.arguments or {})
+    arguments = {key: restored(item, defaults[key]) for key, item in tool_args.items()}
+    return await call_tool(
+        call,
+        lambda: _call_function(self, name, arguments, ctx, tool),
+        Options(inline=True, stream=options_of(ctx).get(name, Options()).stream),
+        lambda result: (getattr(result, "return_value", result), False),
+        ctx.deps,
+        waits=(ApprovalRequired, CallDeferred),
+    )
+
+
+def function_of(tool: Any) -> object:
+    """Returns the function that gets a tool's context."""
+    while hasattr(tool, "source_tool"):
+        tool = tool.source_tool
+    # A wrapper, such as a prefixed toolset, names itself as the tool's `toolset`.
+    if (schema := getattr(getattr(tool, "call_func", None), "__self__", None)) is not None:
+        return getattr(schema, "function", None)
+    return getattr(tool.toolset, "process_tool_call", None) or tool.toolset.call_tool
+
+
+_list_dynamic = DynamicToolset.get_tools
+#: In a step: gets the functions of the dynamic tools that it lists.
+_listed: ContextVar[dict[str, object] | None] = ContextVar("flotilla.listed", default=None)
+
+
+async def _list_noted(self: Any, ctx: RunContext[Any]) -> Any:
+    tools = await _list_dynamic(self, ctx)
+    if (functions := _listed.get()) is not None:
+        functions.update({name: function_of(each) for name, each in tools.items()})
+    return tools
+
+
+class Backend(durable.JournalCallableOperationBackend[Options]):
+    tools: Mapping[str, Options]
+    functions: dict[str, object]
+    #: Whether workflow code has declared the tools, so that they can capture its variables.
+    is_local: bool
+
+    async def execute(
+        self, *, operation_id: object, name: str, body: Body, cache_key: tuple[Any, ...], config: Options
+    ) -> object:
+        if isinstance(operation_id, durable.ToolsetCallToolId):
+            return await self._call_tool(cache_key[0], cache_key[2], body, config)
+        if isinstance(operation_id, durable.ModelRequestId):
+            agent, history = name.partition("__model.")[0], cache_key[1]
+            try:
+                return await request_model(
+                    lambda: detached(body), config, agent, identity_of(history), _answered(history), _calls_in
+                )
+            except StepFailed as error:
+                if not isinstance(error.cause, StepTimedOut):
+                    raise
+                # A fallback takes only pydantic-ai's own errors.
+                raise ModelConnectionError(model_name=name, message=str(error), phase="read") from error
+
+        async def listing() -> Any:
+            _listed.set(self.functions)
+            return await detached(body)
+
+        return await record(name, listing, config)
+
+    async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:
+        async def counted() -> Any:
+            outcome = await counting(ctx, body)
+            if options.at_most_once and outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):
+                raise interrupted(name)
+            return outcome
+
+        call = await _admitted(name, ctx, "step", access_of(function := self.functions.get(name), ctx.deps))
+        if call.name != name and not self.tools.get(call.name, options).inline:
+            # The model knows the tool of a prefixed or renamed toolset by another name.
+            options = self.tools.get(call.name, options).around(function)
+        return await call_tool(call, counted, options, _shown, ctx.deps, closure=function if self.is_local else None)
+
+    def execution_attempt(self) -> int:
+        return current_step().attempt
+
+
+def install(options_of: OptionsOf) -> None:
+    """Sets the hooks."""
+
+    async def call_tool(self: Any, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: Any) -> Any:
+        return await _call_inline(options_of, self, name, tool_args, ctx, tool)
+
+    FunctionToolset.call_tool = call_tool  # type: ignore[method-assign]
+    DynamicToolset.get_tools = _list_noted  # type: ignore[method-assign]
