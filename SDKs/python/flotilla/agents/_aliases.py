@@ -3,6 +3,7 @@
 import collections
 import copy
 import dataclasses
+import functools
 import inspect
 from collections.abc import Iterator
 from typing import Any
@@ -15,6 +16,7 @@ from ..errors import Unencodable
 
 #: Begins the label of a new object.
 _NEW = "\n"
+_SCALARS = frozenset({str, int, float, bool, type(None)})
 
 
 def parts_of(value: Any) -> dict[Any, Any] | None:
@@ -30,29 +32,38 @@ def parts_of(value: Any) -> dict[Any, Any] | None:
     return {} if isinstance(value, set) else None
 
 
+@functools.lru_cache(maxsize=1024)
+def _slots_of(kind: type) -> list[str]:
+    members = [each for base in kind.__mro__ if "__slots__" in vars(base) for each in vars(base).items()]
+    return [name for name, each in members if inspect.ismemberdescriptor(each) and not name.startswith("__")]
+
+
 def attributes_of(value: object) -> dict[str, Any]:
     """Returns an object's own attributes, wherever its class keeps them."""
-    classes = [vars(kind) for kind in type(value).__mro__ if "__slots__" in vars(kind)]
-    slots = [name for members in classes for name, each in members.items() if inspect.ismemberdescriptor(each)]
-    held = {name: getattr(value, name) for name in slots if not name.startswith("__") and hasattr(value, name)}
+    kind: type = type(value)
+    held = {name: getattr(value, name) for name in _slots_of(kind) if hasattr(value, name)}
     held |= getattr(value, "__dict__", {})
     if isinstance(value, BaseModel):
         held |= (value.model_extra or {}) | (value.__pydantic_private__ or {})
     return held
 
 
-def _is_recorded(container: object, name: str) -> bool:
+def _unrecorded(container: object) -> dict[str, Any]:
+    if type(container) in (list, dict, set, tuple):
+        return {}
+    recorded = getattr(container, "__dataclass_fields__", ())
     if isinstance(container, BaseModel):
-        field = type(container).model_fields.get(name)
-        return not field.exclude if field else name in (container.model_extra or ())
-    return name in getattr(container, "__dataclass_fields__", ())
+        fields = type(container).model_fields
+        recorded = {name for name, field in fields.items() if not field.exclude}.union(container.model_extra or ())
+    return {name: item for name, item in attributes_of(container).items() if name not in recorded}
 
 
 def _walk(value: object, path: str, ancestors: tuple[int, ...] = ()) -> Iterator[tuple[str, object]]:
     if id(value) not in ancestors and (parts := parts_of(value)) is not None:
         yield path, value
         for key, item in parts.items():
-            yield from _walk(item, f"{path}/{key!r}", (*ancestors, id(value)))
+            if type(item) not in _SCALARS:
+                yield from _walk(item, f"{path}/{key!r}", (*ancestors, id(value)))
 
 
 def containers_of(members: dict[Any, Any]) -> list[object]:
@@ -78,10 +89,7 @@ class Aliases:
     def unrecorded_members(self) -> dict[str, object]:
         """Returns the attributes of the containers that JSON lacks, by path, as they are now."""
         return {
-            f"{path}/{name}": item
-            for path, each in self._objects.items()
-            for name, item in attributes_of(each).items()
-            if not _is_recorded(each, name)
+            f"{path}/{name}": item for path, each in self._objects.items() for name, item in _unrecorded(each).items()
         }
 
     def moves(self, members: dict[str, Any]) -> dict[str, dict[str, str | None]]:

@@ -218,8 +218,9 @@ class Changes:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         own_context.set(own := _copy(self._base, self._names))
         given, aliases = public_members(own), self._aliases_of(own)
-        before, attributes = encoded_members(given), _attributes(own) | aliases.unrecorded_members()
-        shared, were_set = _shared_data(own, self._names, aliases.unrecorded_members()), set(_set_fields(own))
+        before, nested_before = encoded_members(given), aliases.unrecorded_members()
+        attributes = _attributes(own) | nested_before
+        shared, were_set = _shared_data(own, self._names, nested_before), set(_set_fields(own))
 
         def describe(name: str, value: object, encoded: bytes | None, moves: object) -> dict[str, Any]:
             if own is not self._context and isinstance(name, str):
@@ -241,8 +242,8 @@ class Changes:
             )
 
         def recorded() -> dict[str, Any]:
-            after = encoded_members(members := public_members(own))
-            private = (_attributes(own) | aliases.unrecorded_members()).items() if own is not self._context else ()
+            after, nested = encoded_members(members := public_members(own)), aliases.unrecorded_members()
+            private = (_attributes(own) | nested).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.
             for name in encoded_members({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
                 if name not in _attributes(own) and attributes.get(name) is None:
@@ -253,7 +254,7 @@ class Changes:
                     "make it a public field that is not excluded"
                 )
             # This is no error, because the object may be a service that outlives the run.
-            for name, data in _shared_data(own, self._names, aliases.unrecorded_members()).items():
+            for name, data in _shared_data(own, self._names, nested).items():
                 if shared.get(name, data) != data:
                     warn(
                         f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "
