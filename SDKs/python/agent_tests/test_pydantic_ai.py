@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from fastmcp.client.transports import StdioTransport
 from pydantic import BaseModel
-from pydantic_ai import Agent, DeferredToolRequests, ModelMessagesTypeAdapter, RunContext, Tool
+from pydantic_ai import Agent, DeferredToolRequests, ModelMessagesTypeAdapter, RunContext, Tool, ToolReturn
 from pydantic_ai.capabilities import HandleDeferredToolCalls, ModelFallback
 from pydantic_ai.mcp import MCPToolset
 from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolset
@@ -155,3 +155,12 @@ async def test_an_inline_tool_with_a_prefix_emits_its_events() -> None:
 async def test_the_timeout_of_an_inline_tool_is_refused() -> None:
     agent = shop(Durability(tools={"refund": ToolOptions(inline=True)}), tools=[Tool(refund, timeout=5)])
     assert "flotilla.timeout" in await refusal_of(output(agent), "refund")
+
+
+@pytest.mark.parametrize("result", [b"abc", {"files": [b"abc", b"\xff"]}, ToolReturn((b"abc",))])
+async def test_the_bytes_of_a_tool_reach_the_model_as_they_do_outside_a_workflow(result: object) -> None:
+    def read() -> object:
+        return result
+
+    ask = output(shop(tools=[read]))
+    assert await result_of(ask, "read") == await ask("read")

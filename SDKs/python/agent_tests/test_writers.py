@@ -8,9 +8,11 @@ from typing import Any
 import agents
 import pydantic_ai
 import pytest
+from langchain.agents import create_agent
 from pydantic_ai.toolsets import CombinedToolset, DynamicToolset
 
 import flotilla
+import test_langgraph as graphs
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import openai_agents
@@ -383,3 +385,69 @@ def test_a_tool_whose_search_fails_may_change_any_recorded_member():
             raise RuntimeError
 
     assert changes_context(Proxy(), Shop())
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("writes", [True, False])
+async def test_parallel_delegates_take_turns_only_if_their_tools_change_the_shared_context(name, writes):
+    async def act(shop):
+        if shop.left >= 60:
+            shop.left -= 60
+            paid.append(60)
+
+    async def look(shop):
+        await both.wait()
+
+    async def t0(runtime):
+        await own(runtime.deps if name == "pydantic-ai" else runtime.context)
+
+    async def first(runtime):
+        if name == "pydantic-ai":
+            await clerk.run("t0", deps=runtime.deps)
+        elif name == "openai-agents":
+            await agents.Runner.run(other, "t0", context=runtime.context)
+        else:
+            await other.ainvoke({"messages": [("user", "t0")]})
+
+    async def second(runtime):
+        await first(runtime)
+
+    async def workflow(_):
+        await ask(shop := Shop())
+        return shop.left
+
+    own, paid, both = act if writes else look, [], asyncio.Barrier(2)
+    asker_of(name, [t0])
+    clerk = typed.shop(tools=[t0] if name == "pydantic-ai" else [])
+    if name == "openai-agents":
+        other = runners.shop(tools=[agents.function_tool(t0)])
+    elif name == "langgraph":
+        other = create_agent(graphs.chat(), [t0])
+    ask = asker_of(name, [first, second])
+    assert (await result_of(workflow), paid) == ((40, [60]) if writes else (100, []))
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_reader_that_waits_for_a_writer_does_not_start_in_a_cancelled_run(name):
+    async def write(runtime):
+        (runtime.deps if name == "pydantic-ai" else runtime.context).left -= 1
+        has_started.set()
+        await may_end.wait()
+        calls.append("write")
+
+    async def read(runtime):
+        calls.append((runtime.deps if name == "pydantic-ai" else runtime.context).left)
+
+    @flotilla.workflow(strict=True)
+    async def support():
+        await ask(Shop())
+
+    ask, calls, has_started, may_end = asker_of(name, [write, read]), [], asyncio.Event(), asyncio.Event()
+    async with asyncio.timeout(30), flotilla.Node([support], memory=True) as node:
+        run = await node.start(support)
+        await has_started.wait()
+        await run.cancel()
+        may_end.set()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()
+    assert calls == ["write"]

@@ -27,6 +27,7 @@ from .agents import (
     _langgraph_hooks,
     _langgraph_ids,
     _langgraph_outputs,
+    _langgraph_tools,
     text_writer,
 )
 from .agents._calls import (
@@ -52,6 +53,7 @@ _langgraph_answers.install()
 _langgraph_hooks.install()
 _langgraph_ids.install()
 _langgraph_outputs.install()
+_langgraph_tools.install()
 
 
 def checkpointer() -> InMemorySaver:

@@ -11,7 +11,8 @@ from langchain_core.messages import ToolMessage
 from langchain_core.runnables.config import ensure_config, var_child_runnable_config
 from langchain_core.tools import BaseTool
 from langgraph.errors import GraphBubbleUp
-from langgraph.prebuilt import ToolRuntime
+from langgraph.prebuilt import ToolNode, ToolRuntime
+from langgraph.pregel import Pregel
 from pydantic_core import to_jsonable_python
 
 from .._encoding import Duration
@@ -41,7 +42,7 @@ from ._langgraph_states import StateCopies
 from ._langgraph_streams import is_hidden
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
 from ._replay import digest
-from ._writers import access_of
+from ._writers import access_of, tool_finders
 
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 
@@ -74,6 +75,23 @@ def detach(config: Any) -> Any:
 @dataclasses.dataclass
 class _Denied:
     answer: ApprovalAnswer
+
+
+def _source_of(tool: BaseTool) -> object:
+    own = tool._run if type(tool)._arun is BaseTool._arun else tool._arun
+    return getattr(tool, "coroutine", None) or getattr(tool, "func", None) or own
+
+
+def _tools_of(graph: object, gets_context: bool) -> list[object]:
+    """A nested graph inherits the context."""
+    nodes = [each.bound for each in graph.nodes.values()] if isinstance(graph, Pregel) else []
+    tools = [each for node in nodes if isinstance(node, ToolNode) for each in node.tools_by_name.values()]
+    return [*map(_source_of, tools), *(each for node in nodes for each in _tools_of(node, gets_context))]
+
+
+def install() -> None:
+    """Lets the search for changes follow nested graphs."""
+    tool_finders.append(_tools_of)
 
 
 def durable_tool(options: Options, needs_approval: bool, timeout: Duration | None, inner: Any) -> Any:
@@ -125,7 +143,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         identity = digest([call, injected, {} if call.call_id else _own_settings(config)])
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
-        source = function or (self._run if is_blocking else self._arun)
+        source = _source_of(self)
         closure, context = source if is_local else None, _context_of(config, tool_input)
 
         async def start(counting: Any) -> Any:

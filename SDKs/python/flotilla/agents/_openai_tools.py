@@ -50,7 +50,7 @@ from ._events import ToolCall
 from ._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from ._replay import digest
 from ._untyped import from_classes, with_classes
-from ._writers import access_of
+from ._writers import access_of, tool_finders
 
 USAGE = TypeAdapter(Usage)
 #: pydantic restores this zone as a class of its own.
@@ -133,6 +133,10 @@ def _is_same(back: object, result: object) -> bool:
     return type(back) is type(result) and (back == result) is True and len(texts) == 1 and not has_set
 
 
+def _function_of(tool: FunctionTool) -> object:
+    return getattr(tool, "__wrapped__", tool.on_invoke_tool)
+
+
 class Invoker(_FailureHandlingFunctionToolInvoker):
     """Puts the step inside the tool's error handler, so that a retry sees the errors that become text."""
 
@@ -143,7 +147,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         self._timeout: float | None = None
         #: An interrupted at-most-once call ends its agent instead, and only the SDK's timer covers all attempts.
         self.keeps_time = not (options.inline or options.at_most_once or options.retry)
-        self.function = getattr(inner, "__wrapped__", inner.on_invoke_tool)
+        self.function = _function_of(inner)
         self._closure = self.function if in_workflow() else None
         self._invoke_tool_impl = getattr(inner.on_invoke_tool, "_invoke_tool_impl", inner.on_invoke_tool)
 
@@ -258,7 +262,22 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         return {"output": text}
 
 
+def _tools_of(first: object, gets_context: bool) -> list[object]:
+    """Includes those of the agents that it can hand off or delegate to."""
+    team, functions = [first] if gets_context and isinstance(first, agents.Agent) else [], list[object]()
+    for agent in team:
+        others = [target() if (target := getattr(each, "_agent_ref", None)) else each for each in agent.handoffs]
+        for each in agent.tools:
+            if isinstance(each, FunctionTool):
+                others.append(each._agent_instance)
+                invoker = each.on_invoke_tool
+                functions.append(invoker.function if isinstance(invoker, Invoker) else _function_of(each))
+        team += [each for each in others if isinstance(each, agents.Agent) and id(each) not in map(id, team)]
+    return functions
+
+
 def install() -> None:
     """Sets the hooks."""
+    tool_finders.append(_tools_of)
     vars(tool_execution)["_invoke_function_tool_with_metadata"] = _invoke_checked
     FuncSchema.to_call_args = _to_completed_call_args  # type: ignore[method-assign]

@@ -1,5 +1,7 @@
 """Records the model requests and tool calls that pydantic-ai hands to a durable engine."""
 
+import base64
+import dataclasses
 import re
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
@@ -7,6 +9,7 @@ from typing import Any
 
 from pydantic_ai import RunContext, messages
 from pydantic_ai import durable_exec as durable
+from pydantic_ai.agent import AbstractAgent
 from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError
 from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
 
@@ -23,7 +26,7 @@ from ._events import ToolCall
 from ._outputs import argument_defaults, restored
 from ._pydantic_steps import counting, detached, tool_usage
 from ._replay import digest
-from ._writers import access_of
+from ._writers import access_of, tool_finders
 
 #: pydantic-ai keeps only the text of a tool's timeout, and of an MCP request that got no answer.
 _UNANSWERED = re.compile(r"Timed out after \S+ seconds\.|Request 'tools/call' timed out|Connection closed")
@@ -84,6 +87,17 @@ def _resembles_file(result: object) -> bool:
     return isinstance(result, list | tuple) and any(map(_resembles_file, result))
 
 
+def _with_base64(result: Any) -> Any:
+    """Gives bytes the form that a model gets outside a workflow. pydantic-ai would record valid UTF-8 as text."""
+    if isinstance(result, bytes):
+        return base64.urlsafe_b64encode(result).decode()
+    if isinstance(result, messages.ToolReturn):
+        return dataclasses.replace(result, return_value=_with_base64(result.return_value))
+    if type(result) is dict:
+        return {key: _with_base64(item) for key, item in result.items()}
+    return type(result)(map(_with_base64, result)) if type(result) in (list, tuple) else result
+
+
 _call_function = FunctionToolset.call_tool
 
 
@@ -99,7 +113,7 @@ async def _call_inline(
         result = await _call_function(self, name, own, ctx, tool)
         if tool_usage.get() is not None and _resembles_file(getattr(result, "return_value", result)):
             raise Unencodable(f"pydantic-ai would restore a dict of tool '{name}' as a file; rename its key 'kind'")
-        return result
+        return result if tool_usage.get() is None else _with_base64(result)
     if tool.tool_def.timeout is not None or self.timeout is not None:
         refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
     call = await _admitted(name, ctx, "inline")
@@ -183,11 +197,19 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         return current_step().attempt
 
 
+def _tools_of(agent: object, gets_deps: bool) -> list[object]:
+    leaves: list[object] = []
+    for toolset in agent.toolsets if gets_deps and isinstance(agent, AbstractAgent) else ():
+        toolset.apply(leaves.append)
+    return [each.function for leaf in leaves if isinstance(leaf, FunctionToolset) for each in leaf.tools.values()]
+
+
 def install(options_of: OptionsOf) -> None:
     """Sets the hooks."""
 
     async def call_tool(self: Any, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: Any) -> Any:
         return await _call_inline(options_of, self, name, tool_args, ctx, tool)
 
+    tool_finders.append(_tools_of)
     FunctionToolset.call_tool = call_tool  # type: ignore[method-assign]
     DynamicToolset.get_tools = _list_noted  # type: ignore[method-assign]

@@ -12,7 +12,7 @@ import inspect
 import linecache
 import sys
 import types
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from .._steps import Step
@@ -28,6 +28,9 @@ _CHANGING_METHODS = frozenset(
 _CHANGING_FUNCTIONS = frozenset({"delattr", "heappop", "heappush", "insort", "setattr", "shuffle"})
 #: Parallel appends merge, so they matter only if the tool also reads data.
 _APPENDS = frozenset({"append", "extend"})
+#: Each takes an object of a call, and whether that call gets the context. If it is an agent that will share the
+#: context, they return the functions of its tools.
+tool_finders: list[Callable[[Any, bool], list[object]]] = []
 
 
 class _Reach(enum.IntEnum):
@@ -66,10 +69,11 @@ def _nodes(code: types.CodeType) -> list[ast.AST]:
 
 
 class _Search:
-    """Follows a context through a function, its callees with dotted names, and the context's methods."""
+    """Follows a context through a function, its callees with dotted names, its delegates and the context's methods."""
 
     def __init__(self, tool: object, context: object) -> None:
         self._tool, self._context, self._seen = tool, context, set[object]()
+        self._tools = {id(tool)}
         self.writes = self.appends = self.reads = False
         #: The names that it reads from the context itself, and None if it passes that to a delegate.
         self.used = set[object]()
@@ -136,6 +140,11 @@ class _Search:
                             node.attr if isinstance(node, ast.Attribute) else getattr(node.slice, "value", None)
                         )
                     self.reads |= reach >= _Reach.FLAT and not (reach == _Reach.CONTEXT and node in owners)
+
+    def _delegate(self, agent: object, gets_context: bool) -> None:
+        for function in (each for find in tool_finders for each in find(agent, gets_context)):
+            self._tools.add(id(function))
+            self.visit(function, [], {})
 
     def _is_library(self, function: types.FunctionType) -> bool:
         """Whether a function is installed apart from the tool and the context. Frameworks are too large to search."""
@@ -206,6 +215,8 @@ class _Search:
             return
         callee, given = _resolved(call.func, scope), {*positional, *named.values()}
         self.used |= {None} if _Reach.CONTEXT in given else set()
+        for part in (getattr(call.func, "value", call.func), *call.args, *(each.value for each in call.keywords)):
+            self._delegate(_resolved(part, scope), _Reach.CONTEXT in given)
         self.writes |= name in _CHANGING_FUNCTIONS and any(positional[:1])
         # A function that is chosen at run time may do anything, and so may an object that keeps the context.
         self.writes |= (
@@ -216,6 +227,7 @@ class _Search:
         arguments = [*call.args, *(each.value for each in call.keywords)]
         passes_parameter = any(isinstance(each, ast.Name) and each.id in parameters for each in arguments)
         is_near = getattr(callee, "__module__", "") == caller.__module__ or len(self._seen) == 1
+        is_near = is_near or id(caller) in self._tools
         if (passes_parameter and is_near) or any(given):
             self.visit(callee, positional, named)
         # `asyncio.to_thread` and its like take a function before its arguments.
