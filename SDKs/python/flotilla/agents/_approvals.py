@@ -2,26 +2,24 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Coroutine, Iterator
 from contextvars import ContextVar
 from typing import Any, overload
 
-from .. import _frames as frames
 from .._blocking import BlockingRun
-from .._calls import Call
 from .._encoding import Duration, seconds
 from .._execution import required, running
 from .._messages import awakeable
 from .._records import checkpoint, uuid
 from .._runs import Run
 from .._session import path
-from .._steps import step
 from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut
 from ._agent_runs import noting, proceed
 from ._context import Access, access
 from ._decisions import decisions
 from ._events import ApprovalAnswer, ApprovalRequest, ToolCall, events, has_large_number
 from ._replay import digest
+from ._withdrawals import announcing_withdrawal
 
 _DENIED = "The tool call was denied."
 
@@ -107,67 +105,20 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
     shown = str(arguments) if has_large_number(arguments) else arguments
     await events.emit(request := ApprovalRequest(id, call_id, name, shown, decision.token))
     try:
-        async with _repeated_after_retries(request):
+        async with announcing_withdrawal(request):
             approved = await decision.result()
         outcome = ApprovalAnswer(id, approved, "" if approved else _DENIED)
     except Rejected as error:
         outcome = ApprovalAnswer(id, False, error.failure.message if error.failure else _DENIED)
     except TimedOut:
         outcome = ApprovalAnswer(id, False, "The tool call was not approved in time.")
-    except (asyncio.CancelledError, RunCancelled) as error:
+    except RunCancelled:
         if (execution := running()) and not execution.is_over:
             # An operator's retry can undo the cancellation of a task, but not that of the run.
-            if isinstance(error, RunCancelled):
-                await checkpoint(f"approval:{id}", "")
-            await events.emit(ApprovalAnswer(id, False, "The request was withdrawn."))
+            await checkpoint(f"approval:{id}", "")
         raise
     await events.emit(outcome)
     return outcome
-
-
-@step
-async def _emit_again(emit: Callable[[], Awaitable[None]]) -> None:
-    """An emit of workflow code would take the record of the withdrawal, which has the same position."""
-    await emit()
-
-
-@contextlib.asynccontextmanager
-async def _repeated_after_retries(request: ApprovalRequest) -> AsyncIterator[None]:
-    """Emits a request again if an operator's retry has undone its withdrawal, which readers have already seen.
-
-    The withdrawal ends a condition. Its record outlasts the retry, so the condition then ends without a withdrawal.
-    """
-    execution, is_withdrawn = required("an approval"), False
-    condition: Call | None = None
-
-    def record_withdrawal() -> None:
-        if is_withdrawn and condition is not None and not condition.done():
-            execution.post(frames.FOUND, condition.number, payload=b"true")
-
-    async def watch() -> None:
-        nonlocal condition
-        while True:
-            # `flotilla.condition` would evaluate its predicate again, and so ignore that record.
-            condition = execution.call(frames.CONDITION, f"withdrawal:{request.id}")
-            record_withdrawal()
-            await condition.reply()
-            if is_withdrawn:
-                return
-            await _emit_again.options(name=f"request:{request.id}")(lambda: events.emit(request))
-
-    watcher = execution.create_task(watch())
-    watcher.add_done_callback(lambda _: watcher.cancelled() or watcher.exception())
-    try:
-        yield
-    except asyncio.CancelledError:
-        is_withdrawn = True
-        raise
-    finally:
-        if not is_withdrawn:
-            watcher.cancel()
-        if not execution.is_over:
-            record_withdrawal()
-            await asyncio.wait([watcher])
 
 
 @overload

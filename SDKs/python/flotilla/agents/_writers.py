@@ -215,7 +215,7 @@ class _Search:
             return
         callee, given = _resolved(call.func, scope), {*positional, *named.values()}
         self.used |= {None} if _Reach.CONTEXT in given else set()
-        for part in (getattr(call.func, "value", call.func), *call.args, *(each.value for each in call.keywords)):
+        for part in ast.walk(call):
             self._delegate(_resolved(part, scope), _Reach.CONTEXT in given)
         self.writes |= name in _CHANGING_FUNCTIONS and any(positional[:1])
         # A function that is chosen at run time may do anything, and so may an object that keeps the context.

@@ -1,0 +1,64 @@
+"""An operator's retry repeats a request for approval that the run's failure has withdrawn."""
+
+import asyncio
+
+import pytest
+
+import flotilla
+from flotilla.agents import ApprovalAnswer, ApprovalRequest, answer, approval
+from shops import events_of
+
+pytestmark = pytest.mark.flotilla
+
+
+async def in_gather(fail):
+    await asyncio.gather(fail(), approval("pay"))
+
+
+async def in_group(fail):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(fail())
+        group.create_task(approval("pay"))
+
+
+async def in_map(fail):
+    async def item(number: int) -> None:
+        await (approval("pay") if number else fail())
+
+    (await flotilla.map(item, [0, 1])).get()
+
+
+async def beside_a_handler(fail):
+    flotilla.Signal("go", None).handle(fail)
+    await approval("pay")
+
+
+@pytest.mark.parametrize("code", [in_gather, in_group, in_map, beside_a_handler])
+async def test_a_retry_asks_again_whatever_has_withdrawn_the_request(code):
+    @flotilla.step
+    async def flaky() -> None:
+        await has_asked.wait()
+        if errors:
+            raise errors.pop()
+
+    async def fail() -> None:
+        await flaky()
+
+    @flotilla.workflow(strict=True)
+    async def shop() -> None:
+        await code(fail)
+
+    errors, has_asked = [ValueError()], asyncio.Event()
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        (request,) = await events_of(run := await node.start(shop), count=1)
+        if code is beside_a_handler:
+            await run.signal("go", None)
+        has_asked.set()
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        assert (await events_of(run, ApprovalRequest, 2))[1].id == request.id
+        await answer(run, request.id, True)
+        await run.result()
+        assert [each.approved for each in await events_of(run, ApprovalAnswer)] == [False, True]
+        await flotilla.testing.replay([shop], await run.history())

@@ -1,0 +1,67 @@
+"""Tells readers that a request for approval is withdrawn, and repeats it if an operator's retry undoes that.
+
+A replay after a retry looks like a first execution. So the end of each wait for an answer also ends a condition. That
+record outlasts the retry, and then ends the condition while the wait is still open.
+"""
+
+import asyncio
+import contextlib
+import itertools
+from collections.abc import AsyncIterator, Awaitable, Callable
+
+from .. import _frames as frames
+from .._calls import Call
+from .._execution import required
+from .._shield import shield
+from .._steps import step
+from ..errors import RunCancelled
+from ._events import ApprovalAnswer, ApprovalRequest, Event, events
+
+
+@step
+async def _run(body: Callable[[], Awaitable[None]]) -> None:
+    await body()
+
+
+async def _emit(name: str, event: Event) -> None:
+    """Uses a step, because an emit of workflow code can take the record of one that a retry has undone."""
+    await _run.options(name=name)(lambda: events.emit(event))
+
+
+@contextlib.asynccontextmanager
+async def announcing_withdrawal(request: ApprovalRequest) -> AsyncIterator[None]:
+    """Encloses the wait for an answer."""
+    execution = required("an approval")
+    has_ended = is_withdrawn = False
+    condition: Call | None = None
+
+    def record_end() -> None:
+        if has_ended and condition is not None and not condition.done():
+            execution.post(frames.FOUND, condition.number, payload=b"true")
+
+    async def watch() -> None:
+        nonlocal condition
+        for retries in itertools.count():
+            # `flotilla.condition` would evaluate its predicate again, and so ignore the record.
+            condition = execution.call(frames.CONDITION, f"approval:{request.id}")
+            record_end()
+            await condition.reply()
+            if is_withdrawn:
+                withdrawal = ApprovalAnswer(request.id, False, "The request was withdrawn.")
+                await _emit(f"withdrawal:{request.id}:{retries}", withdrawal)
+            if has_ended:
+                return
+            await _emit(f"request:{request.id}:{retries}", request)
+
+    watcher = execution.create_task(shield(watch()))
+    watcher.add_done_callback(lambda _: watcher.cancelled() or watcher.exception())
+    try:
+        yield
+    except (asyncio.CancelledError, RunCancelled):
+        is_withdrawn = True
+        raise
+    finally:
+        has_ended = True
+        if not execution.is_over:
+            record_end()
+            await asyncio.wait([watcher])
