@@ -256,3 +256,49 @@ async def test_a_tools_timeout_covers_all_its_attempts() -> None:
         raise ConnectionError
 
     assert "timed out" in await result_of(output(shop(tools=[poll])), "poll")
+
+
+async def test_a_session_that_takes_the_context_gets_it() -> None:
+    class ByTenant:
+        session_id, session_settings = "chat", None
+
+        async def get_items(self, limit=None, *, wrapper=None):
+            return list(stored[wrapper.context["tenant"]])
+
+        async def add_items(self, items, *, wrapper=None):
+            stored[wrapper.context["tenant"]] += items
+
+        async def pop_item(self, *, wrapper=None): ...
+
+        async def clear_session(self, *, wrapper=None): ...
+
+    async def ask(script: str) -> None:
+        for tenant in "aab":
+            await run(shop(), script, session=session(ByTenant()), context={"tenant": tenant})
+
+    stored: dict[str, list[Any]] = {"a": [], "b": []}
+    await result_of(ask, "hello")
+    await ask("hello")
+    assert (len(stored["a"]), len(stored["b"])) == (8, 4)
+
+
+async def test_a_conversations_session_needs_an_id_and_gets_items_without_made_up_ids() -> None:
+    class Stored(agents.OpenAIConversationsSession):
+        async def get_items(self, limit=None):
+            return []
+
+        async def add_items(self, items):
+            written.extend(items)
+
+    written: list[Any] = []
+    assert "conversation_id" in await refusal_of(output(shop(), session=session(Stored())))
+    await result_of(output(shop(), session=session(Stored(conversation_id="c1"))), "hello")
+    assert [each.get("id") for each in written] == [None, None]
+
+
+async def test_a_structured_result_keeps_its_class() -> None:
+    async def look() -> agents.ToolOutputText:
+        return agents.ToolOutputText(text="seen")
+
+    ask = output(shop(tools=[tool(look)], tool_use_behavior="stop_on_first_tool"))
+    assert await result_of(ask, "look") == await ask("look")

@@ -1,12 +1,23 @@
 """The features of pydantic-ai in a workflow."""
 
+import contextlib
+import dataclasses
 import sys
 from typing import Any
 
 import pytest
 from fastmcp.client.transports import StdioTransport
 from pydantic import BaseModel
-from pydantic_ai import Agent, DeferredToolRequests, ModelMessagesTypeAdapter, RunContext, Tool, ToolReturn
+from pydantic_ai import (
+    Agent,
+    DeferredToolRequests,
+    ModelMessagesTypeAdapter,
+    RunContext,
+    Tool,
+    ToolReturn,
+    UsageLimitExceeded,
+    UsageLimits,
+)
 from pydantic_ai.capabilities import HandleDeferredToolCalls, ModelFallback
 from pydantic_ai.mcp import MCPToolset
 from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolset
@@ -164,3 +175,35 @@ async def test_the_bytes_of_a_tool_reach_the_model_as_they_do_outside_a_workflow
 
     ask = output(shop(tools=[read]))
     assert await result_of(ask, "read") == await ask("read")
+
+
+@pytest.mark.parametrize("change", ["edit", "replace"])
+async def test_only_an_inline_tool_may_change_the_messages(change: str) -> None:
+    def forget(ctx: RunContext[None]) -> str:
+        if change == "edit":
+            ctx.messages[2].parts[0].content = "removed"
+        else:
+            ctx.messages[2].parts = [dataclasses.replace(ctx.messages[2].parts[0], content="removed")]
+        return "ok"
+
+    async def ask(script: str) -> Any:
+        with pytest.raises(flotilla.WrongState, match=r"ctx\.messages"):
+            await shop(tools=[refund, forget]).run(script)
+        inline = shop(Durability(tools={"forget": ToolOptions(inline=True)}), tools=[refund, forget])
+        return (await inline.run(script)).all_messages_json().decode()
+
+    assert "refunded" not in (await result_of(ask, "refund;forget")).partition("Done")[0]
+
+
+async def test_parallel_delegates_share_a_limit_of_requests(server: ModelServer) -> None:
+    async def consult(ctx: RunContext[None]) -> None:
+        with contextlib.suppress(UsageLimitExceeded):
+            await expert.run("refund;" * 20, usage=ctx.usage, usage_limits=UsageLimits(request_limit=8))
+
+    async def ask(script: str) -> int:
+        return (await agent.run(script)).usage.requests
+
+    expert = Agent(MODEL, tools=[refund])
+    agent = shop(tools=[Tool(consult, name=name) for name in ("first", "second", "third")])
+    # As outside a workflow, each delegate may have one request in flight when the limit is reached.
+    assert await result_of(ask, "first second third") == len(server.requests) <= 8 + 2 + 1

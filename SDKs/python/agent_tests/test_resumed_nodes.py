@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import uuid
 from typing import Annotated
 
 import pytest
@@ -333,3 +334,33 @@ async def test_a_branch_may_pay_while_another_repeats_the_step_before_its_paymen
 
     await result_of_node(lambda: gathered(early(), late()))
     assert payments == ["A", "B"]
+
+
+@pytest.mark.parametrize("backup", ["fails", "apologizes"])
+async def test_a_retry_repeats_the_failed_request_and_not_that_of_its_fallback(backup, server):
+    @flotilla.workflow
+    async def shop() -> str:
+        try:
+            return (await chat("primary").ainvoke([("system", "Answer."), ("user", "hello")])).text
+        except Exception:
+            with contextlib.suppress(Exception):
+                await chat("backup").ainvoke([("system", "Apologize."), ("user", "hello")])
+            raise
+
+    server.failures = [(400, {})] * (2 if backup == "fails" else 1)
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(shop)).result()
+        await run.retry()
+        await run.result()
+    assert [each["model"] for each in server.requests] == ["primary", "backup", "primary"]
+
+
+async def test_a_call_with_a_random_id_ends_if_each_record_causes_a_replay(pay, payments):
+    @flotilla.workflow
+    async def shop() -> None:
+        await pay.ainvoke({"type": "tool_call", "id": uuid.uuid4().hex, "name": "pay", "args": {"order": "A"}})
+
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True, replay_always=True) as node:
+        await (await node.start(shop)).result(timeout=10)
+    assert payments == ["A"]

@@ -1,4 +1,4 @@
-"""An operator's retry repeats a request for approval that the run's failure has withdrawn."""
+"""Requests for approval that a failure withdraws, or that a deploy changes."""
 
 import asyncio
 
@@ -6,7 +6,7 @@ import pytest
 
 import flotilla
 from flotilla.agents import ApprovalAnswer, ApprovalRequest, answer, approval
-from shops import events_of
+from shops import events_of, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -62,3 +62,28 @@ async def test_a_retry_asks_again_whatever_has_withdrawn_the_request(code):
         await run.result()
         assert [each.approved for each in await events_of(run, ApprovalAnswer)] == [False, True]
         await flotilla.testing.replay([shop], await run.history())
+
+
+@pytest.mark.parametrize("remedy", ["roll back", "accept"])
+async def test_a_run_pauses_if_a_replay_asks_about_other_arguments(remedy):
+    @flotilla.workflow
+    async def shop() -> bool:
+        return (await approval("refund", arguments)).approved
+
+    arguments = {"order": "A1"}
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        (request,) = await events_of(run := await node.start(shop), count=1)
+        await run.pause()
+        arguments["cents"] = 5
+        for _ in range(2):
+            await run.resume()
+            assert "other arguments" in await reason_for_pause(run)
+        if remedy == "roll back":
+            del arguments["cents"]
+        await run.resume(accept=remedy == "accept")
+        if remedy == "accept":
+            request = (await events_of(run, ApprovalRequest, 2))[1]
+        assert request.arguments == arguments
+        await answer(run, request.id, True)
+        assert await run.result()
+        assert (await events_of(run))[-1] == ApprovalAnswer(request.id, True, "")

@@ -451,3 +451,48 @@ async def test_a_reader_that_waits_for_a_writer_does_not_start_in_a_cancelled_ru
         with pytest.raises(flotilla.RunCancelled):
             await run.result()
     assert calls == ["write"]
+
+
+@dataclasses.dataclass
+class Campaign:
+    sent: Any
+    lock: Any = None
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("member", ["list", "nested", "lock"])
+async def test_the_writers_of_contexts_that_share_a_member_take_turns(name, member):
+    async def act(campaign, number):
+        if not campaign.sent:
+            campaign.sent.append("ann")
+            running.append(number)
+            await asyncio.sleep(0.01)
+            emails.append(len(running))
+            running.pop()
+
+    async def workflow(_):
+        sent, lock = [], asyncio.Lock()
+        if member == "lock":
+            await asyncio.gather(ask(Campaign([], lock)), ask(Campaign([], lock)))
+        else:
+            await asyncio.gather(
+                ask(Campaign(sent)), ask(Campaign([], {"of": sent}) if member == "nested" else Campaign(sent))
+            )
+
+    ask, emails, running = asker(name, act, 1), [], []
+    await result_of(workflow)
+    assert emails == ([1] if member == "list" else [1, 1])
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_the_writers_of_contexts_that_share_only_immutable_values_stay_parallel(name):
+    async def act(campaign, number):
+        campaign.sent.clear()
+        await both.wait()
+
+    async def workflow(_):
+        await asyncio.gather(ask(Campaign([], settings)), ask(Campaign([], settings)))
+        return "done"
+
+    ask, both, settings = asker(name, act, 1), asyncio.Barrier(2), ("eu", ())
+    assert await result_of(workflow) == "done"

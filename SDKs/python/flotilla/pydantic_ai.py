@@ -31,7 +31,7 @@ from ._logging import is_replaying
 from ._messages import awakeable
 from ._records import now, sleep
 from ._steps import Retry
-from .agents import MODEL_RETRY, _pydantic_backend, text_writer
+from .agents import MODEL_RETRY, _pydantic_backend, _pydantic_steps, text_writer
 from .agents._agent_runs import agent_run
 from .agents._approvals import approve
 from .agents._calls import Options, check_plain_call, record, refuse
@@ -41,7 +41,7 @@ from .agents._decisions import decisions
 from .agents._outputs import with_defaults
 from .agents._pydantic_backend import Backend, Denied, call_of, function_of, identity_of
 from .agents._pydantic_outputs import Processing, output_functions, processing
-from .agents._pydantic_steps import detached, step_checks, tool_usage
+from .agents._pydantic_steps import detached, step_checks, tool_usage, unchangeable_messages
 from .agents._replay import stable_id
 from .agents._retries import check_finish, for_model, unfinished
 from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
@@ -209,7 +209,9 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             metadata, check = unchangeable(ctx.metadata, "ctx.metadata", "keep that in deps, or use an inline tool")
             checks.append(check)
             if (usage := tool_usage.get()) is not None:
-                ctx = dataclasses.replace(ctx, metadata=metadata, usage=usage, deps=own_context.get())
+                history, check = unchangeable_messages(ctx.messages)
+                checks.append(check)
+                ctx = dataclasses.replace(ctx, metadata=metadata, usage=usage, deps=own_context.get(), messages=history)
             else:
                 deps, check = unchangeable(ctx.deps, "ctx.deps", "change it in a tool, a hook or the handler of run")
                 checks.append(check)
@@ -302,6 +304,7 @@ def _tool_options(ctx: RunContext[Any]) -> Mapping[str, Options]:
 
 
 _pydantic_backend.install(_tool_options)
+_pydantic_steps.install()
 _iterate = Agent.iter
 
 

@@ -6,6 +6,7 @@ import dataclasses
 import functools
 import inspect
 from collections.abc import Iterator
+from datetime import date
 from typing import Any
 
 from pydantic import BaseModel
@@ -16,6 +17,7 @@ from ..errors import Unencodable
 
 #: Begins the label of a new object.
 _NEW = "\n"
+_IMMUTABLE = str | int | float | bytes | date | None
 _SCALARS = frozenset({str, int, float, bool, type(None)})
 
 
@@ -140,7 +142,7 @@ def fill(target: Any, parts: dict[Any, Any], source: Any, *, is_copy: bool = Fal
 
 def copied(value: Any, memo: dict[int, Any]) -> Any:
     """Copies a value deeply, but shares what has no JSON, such as a client in a model's private attribute."""
-    if isinstance(value, str | int | float | None) or id(value) in memo:
+    if isinstance(value, _IMMUTABLE) or id(value) in memo:
         return memo.get(id(value), value)
     if (parts := parts_of(value)) is None:
         try:

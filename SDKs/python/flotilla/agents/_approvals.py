@@ -15,11 +15,11 @@ from .._runs import Run
 from .._session import path
 from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut
 from ._agent_runs import noting, proceed
-from ._context import Access, access
+from ._context_locks import Access, access
 from ._decisions import decisions
-from ._events import ApprovalAnswer, ApprovalRequest, ToolCall, events, has_large_number
-from ._replay import digest
-from ._withdrawals import announcing_withdrawal
+from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, events, has_large_number
+from ._replay import count, digest
+from ._withdrawals import announcing_withdrawal, emit_in_step
 
 _DENIED = "The tool call was denied."
 
@@ -97,13 +97,30 @@ async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | N
         return await _request(name, arguments, call_id, timeout)
 
 
+async def _replaces_another(name: str, arguments: str) -> bool:
+    """Pauses the run if a new request takes the place of a recorded one. The recorded ones may change their order."""
+    own_place = count(f"approval:{name}")
+    recorded = await decisions().fixed(f"approval:{name}", arguments)
+    if await decisions().fixed(f"approval:{name}:{arguments}", own_place) != own_place or recorded == arguments:
+        return False
+    required("an approval").doubt(
+        f"approval '{name}' has other arguments than its recorded request, so the answer to that one would not count; "
+        "look for a deploy, a clock or a random value"
+    )
+    return True
+
+
 async def _request(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
+    async def emit(event: Event) -> None:
+        await (emit_in_step(f"{event.type}:{id}", event) if is_replacement else events.emit(event))
+
+    is_replacement = await _replaces_another(name, digest(arguments))
     # Some providers reuse the IDs of calls, and a late answer must not approve another call.
     id = (await uuid(f"approval:{name}:{digest(arguments)}")).hex
     decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
     await checkpoint(f"approval:{id}", decision.token)
     shown = str(arguments) if has_large_number(arguments) else arguments
-    await events.emit(request := ApprovalRequest(id, call_id, name, shown, decision.token))
+    await emit(request := ApprovalRequest(id, call_id, name, shown, decision.token))
     try:
         async with announcing_withdrawal(request):
             approved = await decision.result()
@@ -117,7 +134,7 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
             # An operator's retry can undo the cancellation of a task, but not that of the run.
             await checkpoint(f"approval:{id}", "")
         raise
-    await events.emit(outcome)
+    await emit(outcome)
     return outcome
 
 

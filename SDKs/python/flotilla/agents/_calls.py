@@ -1,6 +1,7 @@
 """Runs a model request or a tool call as a step."""
 
 import asyncio
+import collections
 import contextlib
 import dataclasses
 import json
@@ -18,11 +19,12 @@ from .._steps import Retry, Step, step
 from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, Unencodable, WrongState
 from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool, unrepeated
 from ._approvals import withdrawable
-from ._context import Changes, await_writers, lock_holders, lock_of, lost, watching_captures
+from ._context import Changes, lost, watching_captures
+from ._context_locks import await_writers, lock_holders, lock_of
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed
-from ._replay import digest, settled
+from ._replay import digest, local, settled
 from ._retries import retry_after
 
 Body = Callable[[], Awaitable[Any]]
@@ -169,7 +171,14 @@ async def request_model(
     proceed()
     await decisions().move_on(answered)
     proceed()
-    recorded = await record("model", request, options, (asker, identity))
+    # A fallback differs only in its model or system prompt. After a retry, the failed request must not take its record.
+    failures = local("failed requests", collections.Counter[tuple[str, object]])
+    name = f"model:{count + 1}" if (count := failures[asker, identity]) else "model"
+    try:
+        recorded = await record(name, request, options, (asker, identity))
+    except Exception:
+        failures[asker, identity] += 1
+        raise
     # Outside strict mode, a request with other messages takes the record at its position.
     if recorded["asker"] != asker:
         required("an agent").doubt(

@@ -3,7 +3,6 @@
 Each attempt gets a copy. Only recorded changes reach the workflow's object, so all executions see the same.
 """
 
-import asyncio
 import collections
 import contextlib
 import copy
@@ -12,7 +11,7 @@ import typing
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from enum import Enum
-from typing import Any, Literal
+from typing import Any
 
 from pydantic import BaseModel, SecretStr
 
@@ -27,18 +26,10 @@ from ._merges import MISSING, Merge, conflict
 from ._replay import local
 from ._untyped import from_classes, with_classes
 
-Access = Literal["reads", "writes"] | None
-
 #: In a tool's step: the context to give to the tool.
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
-#: The inline tools around the running code that hold a context's lock. Their delegates share another one.
-lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
-#: How the tool that starts in this task uses its context, according to its recorded decision.
-access: ContextVar[Access] = ContextVar("flotilla.access", default=None)
 #: Gets the members that the steps of the running call change, with their former JSON.
 changed_members: ContextVar[dict[str, bytes | None] | None] = ContextVar("flotilla.changed_members", default=None)
-_LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore"})
-_LOCK_PACKAGES = frozenset({"asyncio", "anyio", "threading", "_thread"})
 
 
 def public_members(context: Any) -> dict[Any, Any]:
@@ -48,38 +39,9 @@ def public_members(context: Any) -> dict[Any, Any]:
     return {name: item for name, item in attributes_of(context).items() if not name.startswith("_")}
 
 
-def _attributes(context: Any) -> dict[Any, Any]:
+def all_members(context: Any) -> dict[Any, Any]:
     """Returns the private members too."""
     return public_members(context) | attributes_of(context)
-
-
-def lock_of(context: Any, call: object, use: str = "step") -> asyncio.Lock | None:
-    """Returns the lock of the calls that must see each other's changes, which parallel copies would hide.
-
-    Those are all calls if the context has a lock. Otherwise they are the writers, or calls that are equal.
-    An inline tool uses the object itself, and so passes no `call`.
-    """
-    has_lock = any(
-        kind.__name__ in _LOCKS and kind.__module__.partition(".")[0] in _LOCK_PACKAGES
-        for each in _attributes(context).values()
-        for kind in type(each).__mro__
-    )
-    if context is None or (call is None and not has_lock):
-        return None
-    return _lock(context, use, None if has_lock or access.get() == "writes" else call)
-
-
-def _lock(context: object, use: str, call: object) -> asyncio.Lock:
-    key = "context lock", use, id(context), lock_holders.get(), call
-    return local(key, lambda: (context, asyncio.Lock()))[1]
-
-
-async def await_writers(context: object, use: str = "step") -> bool:
-    """Precedes a call that only reads, so that it sees the changes of earlier calls. Returns whether it has waited."""
-    if context is None or access.get() != "reads" or not (lock := _lock(context, use, None)).locked():
-        return False
-    async with lock:
-        return True
 
 
 def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
@@ -114,7 +76,7 @@ def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> d
 
     data: dict[str, str] = {}
     copies = {id(item) for name, item in public_members(context).items() if name in names}
-    for name, item in () if _is_client(context) else (_attributes(context) | nested).items():
+    for name, item in () if _is_client(context) else (all_members(context) | nested).items():
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
             if id(item) not in copies:
@@ -170,7 +132,7 @@ def _copy(context: Any, names: list[str]) -> Any:
     for name in names:
         _assign(own, name, copied(members[name], memo))
     # An alias or a bound method would change the original.
-    for name, item in _attributes(context).items():
+    for name, item in all_members(context).items():
         if id(item) in memo:
             _assign(own, name, memo[id(item)])
         elif inspect.isroutine(item) and id(owner := getattr(item, "__self__", None)) in memo:
@@ -219,7 +181,7 @@ class Changes:
         own_context.set(own := _copy(self._base, self._names))
         given, aliases = public_members(own), self._aliases_of(own)
         before, nested_before = encoded_members(given), aliases.unrecorded_members()
-        attributes = _attributes(own) | nested_before
+        attributes = all_members(own) | nested_before
         shared, were_set = _shared_data(own, self._names, nested_before), set(_set_fields(own))
 
         def describe(name: str, value: object, encoded: bytes | None, moves: object) -> dict[str, Any]:
@@ -243,10 +205,10 @@ class Changes:
 
         def recorded() -> dict[str, Any]:
             after, nested = encoded_members(members := public_members(own)), aliases.unrecorded_members()
-            private = (_attributes(own) | nested).items() if own is not self._context else ()
+            private = (all_members(own) | nested).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.
             for name in encoded_members({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
-                if name not in _attributes(own) and attributes.get(name) is None:
+                if name not in all_members(own) and attributes.get(name) is None:
                     warn(f"a tool has set {name} of its context, and only that call sees it; that suits a cache")
                     continue
                 raise Unencodable(

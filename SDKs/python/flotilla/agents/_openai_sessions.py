@@ -1,16 +1,21 @@
 """The sessions of the OpenAI Agents SDK, whose storage a retry or a fork does not rewind."""
 
 import collections
+import copy
 import functools
 import itertools
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 import agents
+from agents.memory.session import _get_session_wrapper
 
 from .._execution import in_workflow
 from ..errors import WrongState
-from ._calls import Options, record
+from ._calls import Options, record, refuse
+from ._context import own_context
+
+_Wrapper = agents.RunContextWrapper[Any] | None
 
 _CALL, _OUTPUT = "function_call", "function_call_output"
 
@@ -33,32 +38,63 @@ class DurableSession(agents.SessionABC):
     """Reads and writes another session in steps."""
 
     def __init__(self, inner: agents.Session) -> None:
-        self._inner = inner
-        self.session_id, self.session_settings = inner.session_id, getattr(inner, "session_settings", None)
+        self._inner, self.session_settings = inner, getattr(inner, "session_settings", None)
 
-    async def _call(self, method: str, *args: object) -> Any:
-        body = functools.partial(getattr(self._inner, method), *args)
-        return await (record(f"session:{method}", body, Options(), self.session_id) if in_workflow() else body())
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        """The SDK cleans the items for OpenAI's own storage, which it recognizes by its class."""
+        is_remote = isinstance(self._inner, agents.OpenAIConversationsSession)
+        return agents.OpenAIConversationsSession if is_remote else DurableSession
 
-    async def get_items(self, limit: int | None = None) -> Any:
-        return await self._call("get_items", limit)
+    @property
+    def session_id(self) -> str:
+        if in_workflow() and isinstance(self._inner, agents.OpenAIConversationsSession) and not self._inner._session_id:
+            refuse("a replay would start another conversation; create it in a step, and pass its conversation_id")
+        return self._inner.session_id
 
-    async def add_items(self, items: list[agents.TResponseInputItem]) -> None:
+    @session_id.setter
+    def session_id(self, value: str) -> None:
+        self._inner.session_id = value
+
+    async def _plain(self, method: str, wrapper: _Wrapper, *args: object) -> Any:
+        given = {"wrapper": wrapper} if _get_session_wrapper(self._inner, wrapper) is not None else {}
+        return await getattr(self._inner, method)(*args, **given)
+
+    async def _record(self, name: str, body: Callable[[_Wrapper], Awaitable[Any]], wrapper: _Wrapper) -> Any:
+        """Like a tool, a session that takes the run's context gets a copy."""
+        wrapper = _get_session_wrapper(self._inner, wrapper)
+
+        async def attempt() -> Any:
+            if (own := copy.copy(wrapper)) is not None:
+                own.context = own_context.get()
+            return await body(own)
+
+        return await record(f"session:{name}", attempt, Options(), self.session_id, wrapper and wrapper.context)
+
+    async def _call(self, method: str, wrapper: _Wrapper, *args: object) -> Any:
         if not in_workflow():
-            return await self._inner.add_items(items)
-        name = "session:add_items"
+            return await self._plain(method, wrapper, *args)
+        return await self._record(method, lambda own: self._plain(method, own, *args), wrapper)
+
+    async def get_items(self, limit: int | None = None, *, wrapper: _Wrapper = None) -> Any:
+        return await self._call("get_items", wrapper, limit)
+
+    async def add_items(self, items: list[agents.TResponseInputItem], *, wrapper: _Wrapper = None) -> None:
+        if not in_workflow():
+            await self._plain("add_items", wrapper, items)
+            return
+        name = "add_items"
         while items:
-            written = await record(name, functools.partial(self._write, items), Options(), self.session_id)
+            written = await self._record(name, functools.partial(self._write, items), wrapper)
             # A failed agent saves only its finished calls. After a retry, that record stands for this write.
             items = [each for each, key in zip(items, _keys(items), strict=True) if key not in written]
-            name = "session:add_rest"
-        return None
+            name = "add_rest"
 
-    async def _write(self, items: list[Any]) -> list[Any]:
+    async def _write(self, items: list[Any], wrapper: _Wrapper) -> list[Any]:
         keys = _keys(items)
         # An approval puts a call and its output into separate writes.
         if answered := [id for kind, id in keys if kind == _OUTPUT and [_CALL, id] not in keys]:
-            stored = await self._inner.get_items()
+            stored = await self._plain("get_items", wrapper)
             if stored[-len(items) :] == items:
                 return keys
             latest = {id: kind for kind, id in map(_key, stored)}
@@ -66,11 +102,11 @@ class DurableSession(agents.SessionABC):
                 raise WrongState(
                     f"session '{self.session_id}' already has this call's output; a fork does not rewind it"
                 )
-        await self._inner.add_items(items)
+        await self._plain("add_items", wrapper, items)
         return keys
 
-    async def pop_item(self) -> Any:
-        return await self._call("pop_item")
+    async def pop_item(self, *, wrapper: _Wrapper = None) -> Any:
+        return await self._call("pop_item", wrapper)
 
-    async def clear_session(self) -> None:
-        await self._call("clear_session")
+    async def clear_session(self, *, wrapper: _Wrapper = None) -> None:
+        await self._call("clear_session", wrapper)

@@ -20,6 +20,7 @@ from agents.run_internal import (
 )
 from agents.tool import (
     _SYNC_FUNCTION_TOOL_MARKER,
+    ValidToolOutputPydanticModels,
     _FailureHandlingFunctionToolInvoker,
     _FunctionToolInvocationResult,
     _invoke_function_tool_with_metadata,
@@ -45,7 +46,8 @@ from ._calls import (
     mark_blocking,
     refuse,
 )
-from ._context import await_writers, lock_of, own_context
+from ._context import own_context
+from ._context_locks import await_writers, lock_of
 from ._events import ToolCall
 from ._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from ._replay import digest
@@ -53,6 +55,7 @@ from ._untyped import from_classes, with_classes
 from ._writers import access_of, tool_finders
 
 USAGE = TypeAdapter(Usage)
+_STRUCTURED = TypeAdapter[Any](ValidToolOutputPydanticModels | list[ValidToolOutputPydanticModels])
 #: pydantic restores this zone as a class of its own.
 _UTC = re.compile(r"TzInfo\((0|UTC)\)|datetime\.timezone\.utc")
 #: A longer result is not recorded a second time with its classes.
@@ -235,6 +238,8 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         if "hasTimedOut" in outcome:
             raise _TimedOut
         try:
+            if "isStructured" in outcome:
+                return _STRUCTURED.validate_python(outcome["output"])
             if "withClasses" in outcome:
                 return from_classes(outcome["withClasses"])
             return self._result.validate_python(outcome["output"]) if "isTyped" in outcome else outcome["output"]
@@ -251,6 +256,8 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         with contextlib.suppress(Exception):
             plain = json.loads(json.dumps(to_jsonable_python(result), allow_nan=False))
             is_structured = agents.ItemHelpers._convert_tool_output_as_structured(result) is not None
+            if is_structured and _is_same(_STRUCTURED.validate_python(plain), result):
+                return {"output": plain, "isStructured": True}
             if repr(plain) == repr(result) or is_structured or self._inner.output_json_schema:
                 return {"output": plain}
             if _is_same(self._result.validate_python(plain), result):

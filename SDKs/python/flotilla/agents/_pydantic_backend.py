@@ -21,7 +21,7 @@ from ._agent_runs import interrupted
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
-from ._context import Access
+from ._context_locks import Access
 from ._events import ToolCall
 from ._outputs import argument_defaults, restored
 from ._pydantic_steps import counting, detached, tool_usage

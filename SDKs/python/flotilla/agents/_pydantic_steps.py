@@ -1,14 +1,20 @@
 """The surroundings of pydantic-ai's code in a step."""
 
+import contextlib
 import copy
+import dataclasses
+import functools
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
 from pydantic_ai import RunContext, _enqueue, _utils
 from pydantic_ai import durable_exec as durable
-from pydantic_ai.usage import RunUsage
+from pydantic_ai.messages import ModelMessage
+from pydantic_ai.usage import RunUsage, UsageLimits
 
+from ..errors import WrongState
+from ._aliases import copied
 from ._calls import Body
 
 #: A tool's own copy of the run's usage, which tells its delegates' requests from those of parallel tools.
@@ -29,9 +35,72 @@ async def detached(body: Body) -> Any:
     return result
 
 
+def unchangeable_messages(history: list[ModelMessage]) -> tuple[list[ModelMessage], Callable[[], None]]:
+    """In a tool's step: returns a copy of the run's messages, and a function that refuses its changes."""
+    before, own = copied(history, {}), copied(history, {})
+
+    def check() -> None:
+        # An array in a message does not compare.
+        with contextlib.suppress(ValueError):
+            if own != before:
+                raise WrongState(
+                    "a tool has changed ctx.messages, which a replay would lack; "
+                    "use a history processor, or give the tool inline=True"
+                )
+
+    return own, check
+
+
+@dataclasses.dataclass(eq=False)
+class _Count:
+    """The usage of a running tool."""
+
+    run: RunUsage
+    #: What the rest of the run has used, as far as the tool's copy includes it.
+    others: RunUsage
+    total: RunUsage
+
+    def catch_up(self) -> None:
+        news = self.run - self.others
+        for each in list(_counts):
+            if each.run is self.run and each is not self:
+                news.incr(each.total - each.others)
+        self.others.incr(news)
+        self.total.incr(news)
+
+
+#: Those of all runs in this process.
+_counts = set[_Count]()
+_count: ContextVar[_Count | None] = ContextVar("flotilla.count", default=None)
+
+
 async def counting(ctx: RunContext[Any], body: Body) -> Any:
     """Runs a tool's step, and adds the usage of its delegates to its outcome."""
-    before = copy.deepcopy(ctx.usage)
-    tool_usage.set(usage := copy.deepcopy(before))
-    outcome = await detached(body)
-    return outcome if usage == before else outcome | {"usage_delta": durable.JSON_CODEC.dump(RunUsage, usage - before)}
+    _count.set(count := _Count(ctx.usage, copy.deepcopy(ctx.usage), copy.deepcopy(ctx.usage)))
+    tool_usage.set(count.total)
+    _counts.add(count)
+    try:
+        outcome = await detached(body)
+    finally:
+        _counts.remove(count)
+    if count.total == count.others:
+        return outcome
+    return outcome | {"usage_delta": durable.JSON_CODEC.dump(RunUsage, count.total - count.others)}
+
+
+def _with_parallel_tools(check: Callable[..., None]) -> Any:
+    """Lets a delegate's limit see what the delegates of parallel tools have used."""
+
+    @functools.wraps(check)
+    def checked(self: UsageLimits, usage: RunUsage) -> None:
+        if (count := _count.get()) is not None and usage is count.total:
+            count.catch_up()
+        check(self, usage)
+
+    return checked
+
+
+def install() -> None:
+    """Sets the hooks."""
+    for name in ("check_before_request", "check_tokens"):
+        setattr(UsageLimits, name, _with_parallel_tools(getattr(UsageLimits, name)))

@@ -23,8 +23,8 @@ async def _run(body: Callable[[], Awaitable[None]]) -> None:
     await body()
 
 
-async def _emit(name: str, event: Event) -> None:
-    """Uses a step, because an emit of workflow code can take the record of one that a retry has undone."""
+async def emit_in_step(name: str, event: Event) -> None:
+    """An emit of workflow code matches by position, and so can take the record of one that this execution lacks."""
     await _run.options(name=name)(lambda: events.emit(event))
 
 
@@ -48,10 +48,10 @@ async def announcing_withdrawal(request: ApprovalRequest) -> AsyncIterator[None]
             await condition.reply()
             if is_withdrawn:
                 withdrawal = ApprovalAnswer(request.id, False, "The request was withdrawn.")
-                await _emit(f"withdrawal:{request.id}:{retries}", withdrawal)
+                await emit_in_step(f"withdrawal:{request.id}:{retries}", withdrawal)
             if has_ended:
                 return
-            await _emit(f"request:{request.id}:{retries}", request)
+            await emit_in_step(f"request:{request.id}:{retries}", request)
 
     watcher = execution.create_task(shield(watch()))
     watcher.add_done_callback(lambda _: watcher.cancelled() or watcher.exception())

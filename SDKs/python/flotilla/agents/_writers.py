@@ -17,7 +17,8 @@ from typing import Any
 
 from .._steps import Step
 from ._aliases import containers_of, parts_of
-from ._context import Access, encoded_members, public_members
+from ._context import encoded_members, public_members
+from ._context_locks import Access
 
 #: The attributes under which the frameworks pass a context.
 _HOLDERS = frozenset({"deps", "context"})

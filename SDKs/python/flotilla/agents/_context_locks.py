@@ -1,0 +1,98 @@
+"""Makes the calls take turns that must see each other's changes to a context, which parallel copies would hide."""
+
+import asyncio
+from collections.abc import Collection
+from contextvars import ContextVar
+from typing import Any, Literal
+
+from .._execution import required
+from ._aliases import containers_of
+from ._context import all_members, public_members
+from ._replay import local
+
+Access = Literal["reads", "writes"] | None
+
+#: The inline tools around the running code that hold a context's lock. Their delegates share another one.
+lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
+#: How the tool that starts in this task uses its context, according to its recorded decision.
+access: ContextVar[Access] = ContextVar("flotilla.access", default=None)
+_LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore"})
+_LOCK_PACKAGES = frozenset({"asyncio", "anyio", "threading", "_thread"})
+
+
+class ContextLock:
+    """One call's turn. It follows the earlier calls that use any of the same objects."""
+
+    def __init__(self, queue: list["ContextLock"], objects: Collection[object]) -> None:
+        # The objects stay alive, so that their IDs stay unique.
+        self._queue, self._objects = queue, {id(each): each for each in objects}
+        self._turn: asyncio.Future[None] | None = None
+
+    def locked(self) -> bool:
+        """Whether the call has to wait."""
+        for each in self._queue:
+            if each is self:
+                break
+            if not each._objects.keys().isdisjoint(self._objects.keys()):
+                return True
+        return False
+
+    async def __aenter__(self) -> None:
+        self._queue.append(self)
+        if self.locked():
+            self._turn = required("a tool").create_future()
+            try:
+                await self._turn
+            except BaseException:
+                await self.__aexit__()
+                raise
+
+    async def __aexit__(self, *_: object) -> None:
+        self._queue.remove(self)
+        for each in self._queue:
+            if each._turn is not None and not each._turn.done() and not each.locked():
+                each._turn.set_result(None)
+
+
+def _is_lock(value: object) -> bool:
+    return any(
+        kind.__name__ in _LOCKS and kind.__module__.partition(".")[0] in _LOCK_PACKAGES for kind in type(value).__mro__
+    )
+
+
+def _is_mutable(container: Any) -> bool:
+    is_frozen = getattr(getattr(container, "__dataclass_params__", None), "frozen", False)
+    return not (type(container) is tuple or is_frozen or getattr(container, "model_config", {}).get("frozen"))
+
+
+def _queue(use: str, call: object = None) -> list[ContextLock]:
+    return local(("context locks", use, lock_holders.get(), call), list)
+
+
+def _writers_lock(context: object, use: str) -> ContextLock:
+    """The contexts of parallel agents may share a lock or a member, such as a budget."""
+    members = filter(_is_mutable, containers_of(public_members(context)))
+    return ContextLock(_queue(use), [context, *members, *filter(_is_lock, all_members(context).values())])
+
+
+def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None:
+    """Returns the lock for all calls if the context has a lock, and otherwise for writers or for equal calls.
+
+    An inline tool uses the object itself, and so passes no `call`.
+    """
+    has_lock = any(map(_is_lock, all_members(context).values()))
+    if context is None or (call is None and not has_lock):
+        return None
+    if has_lock or access.get() == "writes":
+        return _writers_lock(context, use)
+    return ContextLock(_queue(use, call), [context])
+
+
+async def await_writers(context: object, use: str = "step") -> bool:
+    """Precedes a call that only reads, so that it sees the changes of earlier calls. Returns whether it has waited."""
+    if context is None or access.get() != "reads" or not _queue(use):
+        return False
+    if not (lock := _writers_lock(context, use)).locked():
+        return False
+    async with lock:
+        return True
