@@ -341,7 +341,7 @@ async def test_a_retry_repeats_the_failed_request_and_not_that_of_its_fallback(b
     @flotilla.workflow
     async def shop() -> str:
         try:
-            return (await chat("primary").ainvoke([("system", "Answer."), ("user", "hello")])).text
+            return (await chat("primary").ainvoke([("system", "Answer."), ("user", "hello")])).content
         except Exception:
             with contextlib.suppress(Exception):
                 await chat("backup").ainvoke([("system", "Apologize."), ("user", "hello")])

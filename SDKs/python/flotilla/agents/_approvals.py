@@ -7,7 +7,8 @@ from contextvars import ContextVar
 from typing import Any, overload
 
 from .._blocking import BlockingRun
-from .._encoding import Duration, seconds
+from .._decoding import parse
+from .._encoding import Duration, encode, seconds
 from .._execution import required, running
 from .._messages import awakeable
 from .._records import checkpoint, uuid
@@ -99,14 +100,17 @@ async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | N
 
 async def _replaces_another(name: str, arguments: str) -> bool:
     """Pauses the run if a new request takes the place of a recorded one. The recorded ones may change their order."""
-    own_place = count(f"approval:{name}")
-    recorded = await decisions().fixed(f"approval:{name}", arguments)
+    execution, own_place = required("an approval"), count(f"approval:{name}")
+    now = execution.time()
+    recorded, time = await decisions().fixed(f"approval:{name}", [arguments, now])
     if await decisions().fixed(f"approval:{name}:{arguments}", own_place) != own_place or recorded == arguments:
         return False
-    required("an approval").doubt(
-        f"approval '{name}' has other arguments than its recorded request, so the answer to that one would not count; "
-        "look for a deploy, a clock or a random value"
-    )
+    # A call that an operator's retry has redone may lead to a new request, which comes later.
+    if now <= time:
+        execution.doubt(
+            f"approval '{name}' has other arguments than its recorded request, so the answer to that one would not "
+            "count; look for a deploy, a clock, a random value or a loop over a set"
+        )
     return True
 
 
@@ -114,12 +118,14 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
     async def emit(event: Event) -> None:
         await (emit_in_step(f"{event.type}:{id}", event) if is_replacement else events.emit(event))
 
-    is_replacement = await _replaces_another(name, digest(arguments))
+    shown = str(arguments) if has_large_number(arguments) else arguments
+    # The encoding sorts sets.
+    own = digest(parse(encode(shown)))
+    is_replacement = await _replaces_another(name, own)
     # Some providers reuse the IDs of calls, and a late answer must not approve another call.
-    id = (await uuid(f"approval:{name}:{digest(arguments)}")).hex
+    id = (await uuid(f"approval:{name}:{own}")).hex
     decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
     await checkpoint(f"approval:{id}", decision.token)
-    shown = str(arguments) if has_large_number(arguments) else arguments
     await emit(request := ApprovalRequest(id, call_id, name, shown, decision.token))
     try:
         async with announcing_withdrawal(request):

@@ -1,7 +1,6 @@
 """Runs a model request or a tool call as a step."""
 
 import asyncio
-import collections
 import contextlib
 import dataclasses
 import json
@@ -24,7 +23,7 @@ from ._context_locks import await_writers, lock_holders, lock_of
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed
-from ._replay import digest, local, settled
+from ._replay import count, digest, settled
 from ._retries import retry_after
 
 Body = Callable[[], Awaitable[Any]]
@@ -169,16 +168,11 @@ async def request_model(
         return {"response": await _interruptibly(body), "id": secrets.token_hex(4), "asker": asker}
 
     proceed()
-    await decisions().move_on(answered)
+    calls = await decisions().move_on(answered)
     proceed()
-    # A fallback differs only in its model or system prompt. After a retry, the failed request must not take its record.
-    failures = local("failed requests", collections.Counter[tuple[str, object]])
-    name = f"model:{count + 1}" if (count := failures[asker, identity]) else "model"
-    try:
-        recorded = await record(name, request, options, (asker, identity))
-    except Exception:
-        failures[asker, identity] += 1
-        raise
+    # Requests may differ only in their model or system prompt. After a retry, none may take a later one's record.
+    own = digest([asker, identity, calls])
+    recorded = await record("model", request, options, (own, count(f"model:{own}")))
     # Outside strict mode, a request with other messages takes the record at its position.
     if recorded["asker"] != asker:
         required("an agent").doubt(

@@ -1,9 +1,10 @@
 """Makes the calls take turns that must see each other's changes to a context, which parallel copies would hide."""
 
-import asyncio
 from collections.abc import Collection
 from contextvars import ContextVar
 from typing import Any, Literal
+
+from pydantic import BaseModel
 
 from .._execution import required
 from ._aliases import containers_of
@@ -12,7 +13,7 @@ from ._replay import local
 
 Access = Literal["reads", "writes"] | None
 
-#: The inline tools around the running code that hold a context's lock. Their delegates share another one.
+#: The inline tools around the running code that hold a context's lock. Their delegates do not wait for them.
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
 #: How the tool that starts in this task uses its context, according to its recorded decision.
 access: ContextVar[Access] = ContextVar("flotilla.access", default=None)
@@ -26,32 +27,35 @@ class ContextLock:
     def __init__(self, queue: list["ContextLock"], objects: Collection[object]) -> None:
         # The objects stay alive, so that their IDs stay unique.
         self._queue, self._objects = queue, {id(each): each for each in objects}
-        self._turn: asyncio.Future[None] | None = None
+        self._holders, self._turn = lock_holders.get(), required("a tool").create_future()
 
     def locked(self) -> bool:
-        """Whether the call has to wait."""
+        """Whether the call has to wait. A delegate passes the waiting calls of others, which may wait for its tool."""
+        is_earlier = True
         for each in self._queue:
-            if each is self:
-                break
-            if not each._objects.keys().isdisjoint(self._objects.keys()):
+            is_earlier = is_earlier and each is not self
+            is_ahead = each._turn.done() or (is_earlier and each._holders == self._holders)
+            if is_ahead and each not in self._holders and not each._objects.keys().isdisjoint(self._objects.keys()):
                 return True
         return False
 
     async def __aenter__(self) -> None:
         self._queue.append(self)
-        if self.locked():
-            self._turn = required("a tool").create_future()
-            try:
-                await self._turn
-            except BaseException:
-                await self.__aexit__()
-                raise
+        self._try()
+        try:
+            await self._turn
+        except BaseException:
+            await self.__aexit__()
+            raise
 
     async def __aexit__(self, *_: object) -> None:
         self._queue.remove(self)
         for each in self._queue:
-            if each._turn is not None and not each._turn.done() and not each.locked():
-                each._turn.set_result(None)
+            each._try()
+
+    def _try(self) -> None:
+        if not self._turn.done() and not self.locked():
+            self._turn.set_result(None)
 
 
 def _is_lock(value: object) -> bool:
@@ -60,18 +64,21 @@ def _is_lock(value: object) -> bool:
     )
 
 
-def _is_mutable(container: Any) -> bool:
-    is_frozen = getattr(getattr(container, "__dataclass_params__", None), "frozen", False)
-    return not (type(container) is tuple or is_frozen or getattr(container, "model_config", {}).get("frozen"))
+def _is_mutable(container: object) -> bool:
+    if isinstance(container, BaseModel):
+        return not type(container).model_config.get("frozen")
+    kind = type(container)
+    return kind is not tuple and not getattr(getattr(kind, "__dataclass_params__", None), "frozen", False)
 
 
 def _queue(use: str, call: object = None) -> list[ContextLock]:
-    return local(("context locks", use, lock_holders.get(), call), list)
+    """Only a step's lock counts as a holder, so delegates need queues of their own for the others."""
+    return local(("context locks", use, () if use == "step" else lock_holders.get(), call), list)
 
 
 def _writers_lock(context: object, use: str) -> ContextLock:
     """The contexts of parallel agents may share a lock or a member, such as a budget."""
-    members = filter(_is_mutable, containers_of(public_members(context)))
+    members = filter(_is_mutable, containers_of(public_members(context)) if access.get() else ())
     return ContextLock(_queue(use), [context, *members, *filter(_is_lock, all_members(context).values())])
 
 

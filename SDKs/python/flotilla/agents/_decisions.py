@@ -94,12 +94,16 @@ class Decisions:
             await execution.create_future()
         return recorded
 
-    async def move_on(self, answered: Collection[object] = ()) -> None:
-        """Precedes a wait, or a model request that holds the results of the `answered` IDs."""
-        run, due = owner(), []
+    async def move_on(self, answered: Collection[object] = ()) -> list[str]:
+        """Precedes a wait, or a model request that holds the results of the `answered` IDs.
+
+        Returns the keys of the calls that are answered for the first time.
+        """
+        run, due, keys = owner(), [], []
         for each in list(self._open):
             if each.call.call_id in answered and (each.owner is run or each.is_orphan):
                 self._open.remove(each)
+                keys.append(each.key)
                 # A step's result shows whether it asks for approval. An inline tool has no such record.
                 if each.decisions[-1:] != ["step"]:
                     due.append((each, "answered"))
@@ -107,6 +111,7 @@ class Decisions:
                 due.append((each, "passed"))
         for each, decision in due:
             await self._leave(each, decision)
+        return sorted(keys)
 
     async def _end(self, run: AgentRun, problem: BaseException | None) -> None:
         # A strict run pauses for a bug, and its fix must be free to start the calls.

@@ -14,7 +14,7 @@ from pydantic_ai.messages import ModelMessage
 from pydantic_ai.usage import RunUsage, UsageLimits
 
 from ..errors import WrongState
-from ._aliases import copied
+from ._aliases import copied, first_difference
 from ._calls import Body
 
 #: A tool's own copy of the run's usage, which tells its delegates' requests from those of parallel tools.
@@ -40,49 +40,64 @@ def unchangeable_messages(history: list[ModelMessage]) -> tuple[list[ModelMessag
     before, own = copied(history, {}), copied(history, {})
 
     def check() -> None:
-        # An array in a message does not compare.
+        # Comparing is faster, but fails for an array and for a class without equality.
         with contextlib.suppress(ValueError):
-            if own != before:
-                raise WrongState(
-                    "a tool has changed ctx.messages, which a replay would lack; "
-                    "use a history processor, or give the tool inline=True"
-                )
+            if own == before:
+                return
+        if first_difference(before, own, "messages"):
+            raise WrongState(
+                "a tool or an output function has changed ctx.messages, which a replay would lack; "
+                "use a history processor, or give it inline=True"
+            )
 
     return own, check
 
 
-@dataclasses.dataclass(eq=False)
-class _Count:
-    """The usage of a running tool."""
+@dataclasses.dataclass
+class _Group:
+    """The tools of a run whose steps overlap. A finished one stays, because its usage reaches the run only later."""
 
-    run: RunUsage
-    #: What the rest of the run has used, as far as the tool's copy includes it.
-    others: RunUsage
-    total: RunUsage
+    #: The run's usage before the first of them.
+    before: RunUsage
+    counts: list["_Count"] = dataclasses.field(default_factory=list)
+    running: int = 0
+
+
+class _Count:
+    """The usage of one tool."""
+
+    def __init__(self, group: _Group, usage: RunUsage) -> None:
+        self._group, self.total = group, copy.deepcopy(usage)
+        #: The part of `total` that the rest of the run has used.
+        self.others = copy.deepcopy(usage)
 
     def catch_up(self) -> None:
-        news = self.run - self.others
-        for each in list(_counts):
-            if each.run is self.run and each is not self:
+        news = self._group.before - self.others
+        for each in self._group.counts:
+            if each is not self:
                 news.incr(each.total - each.others)
         self.others.incr(news)
         self.total.incr(news)
 
 
-#: Those of all runs in this process.
-_counts = set[_Count]()
+#: By the ID of a run's usage.
+_groups: dict[int, _Group] = {}
 _count: ContextVar[_Count | None] = ContextVar("flotilla.count", default=None)
 
 
 async def counting(ctx: RunContext[Any], body: Body) -> Any:
     """Runs a tool's step, and adds the usage of its delegates to its outcome."""
-    _count.set(count := _Count(ctx.usage, copy.deepcopy(ctx.usage), copy.deepcopy(ctx.usage)))
+    group = _groups.setdefault(id(ctx.usage), _Group(copy.deepcopy(ctx.usage)))
+    group.counts.append(count := _Count(group, ctx.usage))
+    group.running += 1
+    _count.set(count)
     tool_usage.set(count.total)
-    _counts.add(count)
     try:
         outcome = await detached(body)
     finally:
-        _counts.remove(count)
+        group.running -= 1
+        if not group.running:
+            del _groups[id(ctx.usage)]
     if count.total == count.others:
         return outcome
     return outcome | {"usage_delta": durable.JSON_CODEC.dump(RunUsage, count.total - count.others)}
