@@ -207,3 +207,15 @@ async def test_parallel_delegates_share_a_limit_of_requests(server: ModelServer)
     agent = shop(tools=[Tool(consult, name=name) for name in ("first", "second", "third")])
     # As outside a workflow, each delegate may have one request in flight when the limit is reached.
     assert await result_of(ask, "first second third") == len(server.requests) <= 8 + 2 + 1
+
+
+async def test_a_result_without_equality_is_no_change_of_the_messages() -> None:
+    @dataclasses.dataclass(eq=False)
+    class Receipt:
+        cents: int
+
+    async def pay() -> Receipt:
+        return Receipt(1)
+
+    agent = shop(Durability(tools={"pay": ToolOptions(inline=True)}), tools=[pay, refund])
+    assert "refunded" in await result_of(output(agent), "pay;refund")

@@ -87,3 +87,33 @@ async def test_a_run_pauses_if_a_replay_asks_about_other_arguments(remedy):
         await answer(run, request.id, True)
         assert await run.result()
         assert (await events_of(run))[-1] == ApprovalAnswer(request.id, True, "")
+
+
+async def test_a_redone_step_may_lead_to_a_request_before_a_recorded_one():
+    @flotilla.step
+    async def load(order: str) -> str:
+        if errors:
+            raise errors.pop()
+        return order
+
+    @flotilla.workflow
+    async def batch() -> None:
+        failures = []
+        for order in "ab":
+            try:
+                await approval("pay", {"orders": {await load(order)}})
+            except ValueError as failure:
+                failures.append(failure)
+        if failures:
+            raise failures[0]
+
+    errors = [ValueError()]
+    async with asyncio.timeout(30), flotilla.Node([batch], memory=True) as node:
+        await answer(run := await node.start(batch), (await events_of(run, count=1))[0].id, True)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        second = (await events_of(run, ApprovalRequest, 2))[1]
+        await answer(run, second.id, True)
+        await run.result()
+    assert second.arguments == {"orders": ["a"]}

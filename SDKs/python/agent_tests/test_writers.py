@@ -496,3 +496,25 @@ async def test_the_writers_of_contexts_that_share_only_immutable_values_stay_par
 
     ask, both, settings = asker(name, act, 1), asyncio.Barrier(2), ("eu", ())
     assert await result_of(workflow) == "done"
+
+
+async def test_the_delegate_of_a_tool_with_a_lock_takes_turns_with_an_outside_writer():
+    async def spend(campaign, number):
+        if not campaign.sent:
+            campaign.sent.append("ann")
+            await asyncio.sleep(0.05)
+
+    async def workflow(_):
+        async def delegate(campaign, number):
+            await inner(Campaign(sent))
+
+        sent, outer = [], asker("pydantic-ai", delegate, 1, inline=[0])
+        await asyncio.gather(outer(Campaign([], asyncio.Lock())), later(sent))
+        return sent
+
+    async def later(sent):
+        await typed.shop().run("hello")
+        await inner(Campaign(sent))
+
+    inner = asker("pydantic-ai", spend, 1)
+    assert await result_of(workflow) == ["ann"]
