@@ -8,7 +8,7 @@ import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import HumanInTheLoopMiddleware
 from langchain_core.documents import Document
-from langchain_core.messages import ToolMessage, messages_to_dict
+from langchain_core.messages import HumanMessage, ToolMessage, messages_to_dict
 from langchain_openai import ChatOpenAI
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.config import get_stream_writer
@@ -160,7 +160,8 @@ async def test_what_a_replay_would_repeat_is_refused(server: ModelServer) -> Non
     assert "await ainvoke" in await refusal_of(block)
     assert "flotilla.langgraph.model" in await refusal_of(output(create_agent(ChatOpenAI(model="mock"))))
     assert "checkpointer()" in await refusal_of(output(create_agent(chat(), checkpointer=InMemorySaver())))
-    assert "this store" in await refusal_of(lambda key: InMemoryStore().aget(("notes",), key))
+    store = InMemoryStore()
+    assert "this store" in await refusal_of(lambda key: store.aget(("notes",), key))
     assert server.requests == []
     assert "flotilla.langgraph.tool" in await refusal_of(output(graph_with(confirm)), "confirm")
     with pytest.raises(flotilla.RunFailed, match="inline=True"):
@@ -391,3 +392,20 @@ async def test_an_artifact_keeps_its_documents() -> None:
         return (await search.ainvoke({})).artifact[0].page_content
 
     assert await result_of(ask) == "kettle"
+
+
+async def test_a_streamed_answer_has_the_usage_and_the_finish_reason_of_a_plain_one() -> None:
+    async def ask(script: str) -> Any:
+        result = await chat().agenerate([[HumanMessage(script)]])
+        answer = result.generations[0][0]
+        totals = [each["token_usage"]["total_tokens"] for each in (result.llm_output, answer.message.response_metadata)]
+        return [totals, answer.message.usage_metadata["total_tokens"], answer.generation_info["finish_reason"]]
+
+    assert await result_of(ask, "hello") == await ask("hello")
+
+
+async def test_a_store_that_a_replay_would_find_empty_is_refused() -> None:
+    async def ask(script: str) -> None:
+        InMemoryStore()
+
+    assert "outside the workflow" in await refusal_of(ask)

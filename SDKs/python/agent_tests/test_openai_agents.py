@@ -1,5 +1,7 @@
 """The features of the OpenAI Agents SDK in a workflow."""
 
+import asyncio
+import contextlib
 import sys
 import types
 import unittest.mock
@@ -302,3 +304,31 @@ async def test_a_structured_result_keeps_its_class() -> None:
 
     ask = output(shop(tools=[tool(look)], tool_use_behavior="stop_on_first_tool"))
     assert await result_of(ask, "look") == await ask("look")
+
+
+async def test_the_turn_after_a_retry_reads_the_whole_session(tmp_path: Path, server: ModelServer) -> None:
+    @agents.function_tool(failure_error_function=None)
+    async def flaky() -> str:
+        await has_refunded.wait()
+        if errors:
+            raise errors.pop()
+        return "ok"
+
+    class Hooks(agents.RunHooks[Any]):
+        async def on_tool_end(self, *_: Any) -> None:
+            has_refunded.set()
+
+    @flotilla.workflow(strict=True)
+    async def chat() -> None:
+        for script in ("refund flaky", "hello"):
+            await run(agent, script, session=session(memory), hooks=Hooks())
+
+    errors, has_refunded = [ValueError()], asyncio.Event()
+    agent = shop(tools=[tool(refund), tool(flaky)])
+    with contextlib.closing(agents.SQLiteSession("ann", tmp_path / "db")) as memory:
+        async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
+            with pytest.raises(flotilla.RunFailed):
+                await (started := await node.start(chat)).result()
+            await started.retry()
+            await started.result()
+    assert [each["role"] for each in server.requests[-1]["messages"]].count("tool") == 2

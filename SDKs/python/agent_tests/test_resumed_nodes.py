@@ -356,10 +356,11 @@ async def test_a_retry_repeats_the_failed_request_and_not_that_of_its_fallback(b
     assert [each["model"] for each in server.requests] == ["primary", "backup", "primary"]
 
 
-async def test_a_call_with_a_random_id_ends_if_each_record_causes_a_replay(pay, payments):
+async def test_a_call_with_random_values_ends_if_each_record_causes_a_replay(pay, payments):
     @flotilla.workflow
     async def shop() -> None:
-        await pay.ainvoke({"type": "tool_call", "id": uuid.uuid4().hex, "name": "pay", "args": {"order": "A"}})
+        arguments = {"order": "A", "key": uuid.uuid4().hex}
+        await pay.ainvoke({"type": "tool_call", "id": uuid.uuid4().hex, "name": "pay", "args": arguments})
 
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True, replay_always=True) as node:
         await (await node.start(shop)).result(timeout=10)

@@ -101,8 +101,8 @@ async def test_a_redone_step_may_lead_to_a_request_before_a_recorded_one():
         failures = []
         for order in "ab":
             try:
-                await approval("pay", {"orders": {await load(order)}})
-            except ValueError as failure:
+                await approval("pay", {"orders": [await load(order)]})
+            except flotilla.StepFailed as failure:
                 failures.append(failure)
         if failures:
             raise failures[0]

@@ -6,6 +6,7 @@ import functools
 from typing import Any
 
 import agents
+import pydantic
 import pydantic_ai
 import pytest
 from langchain.agents import create_agent
@@ -375,8 +376,12 @@ async def test_a_tool_that_reads_sees_the_change_of_an_earlier_call(name):
 
 
 def test_a_tool_waits_only_if_it_reads_a_recorded_member():
+    async def consults(ctx):
+        await helper.run("", deps=ctx.deps)
+
     assert access_of(uses_a_client, Shop()) is None
-    assert access_of(only_appends, Shop()) == access_of(delegates, Shop()) == "reads"
+    assert access_of(consults, Shop()) == "reads"
+    assert access_of(only_appends, Shop()) == access_of(delegates, Shop()) == "appends"
 
 
 def test_a_tool_whose_search_fails_may_change_any_recorded_member():
@@ -518,3 +523,50 @@ async def test_the_delegate_of_a_tool_with_a_lock_takes_turns_with_an_outside_wr
 
     inner = asker("pydantic-ai", spend, 1)
     assert await result_of(workflow) == ["ann"]
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("last", ["reads", "writes"])
+async def test_tools_that_append_overlap_each_other_but_no_later_call(name, last):
+    async def add(runtime):
+        await both.wait()
+        if name == "pydantic-ai":
+            runtime.deps.log.append("tea")
+        else:
+            runtime.context.log.append("tea")
+
+    async def add_again(runtime):
+        await add(runtime)
+
+    async def look(runtime):
+        seen.extend((runtime.deps if name == "pydantic-ai" else runtime.context).log)
+
+    async def check_out(runtime):
+        await look(runtime)
+        (runtime.deps if name == "pydantic-ai" else runtime.context).log.clear()
+
+    async def workflow(_):
+        await ask(Shop())
+
+    ask = asker_of(name, [add, add_again, look if last == "reads" else check_out])
+    both, seen = asyncio.Barrier(2), []
+    await result_of(workflow)
+    assert seen == ["tea", "tea"]
+
+
+class Booking(pydantic.BaseModel):
+    seat: str = ""
+
+
+def running_context():
+    return get_runtime().context  # noqa: F821
+
+
+def test_a_use_is_found_behind_a_method_of_a_library_or_a_getter():
+    def saves(ctx):
+        return ctx.deps.model_dump_json()
+
+    def books():
+        running_context().seat = "12A"
+
+    assert (access_of(saves, Booking()), access_of(books, Booking())) == ("reads", "writes")

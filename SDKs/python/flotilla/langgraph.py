@@ -110,11 +110,12 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                 handlers: list[Any] = [tokens] if is_live and not is_whole else []
                 manager = AsyncCallbackManagerForLLMRun(run_id=uuid.uuid4(), handlers=handlers, inheritable_handlers=[])
                 try:
-                    result = await base._agenerate_with_cache(prepared(self), messages, stop, manager, **kwargs)
+                    result = await base._agenerate_with_cache(prepared(self, tokens), messages, stop, manager, **kwargs)
                 except ValueError as error:
                     if str(error) == EMPTY:
                         raise ConnectionError("the model's stream has ended before its first chunk") from error
                     raise
+                tokens.complete(result)
                 check_finish(result.generations[0].message.response_metadata.get("finish_reason"))
                 tokens.correct(result.generations[0].message)
                 if is_live and not tokens.has_streamed:
@@ -126,7 +127,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
             answers = [message_to_dict(each.message) for each in result.generations]
             # A replay emits the same text, even if a deploy has added or removed the middleware.
             withheld = {"isWithheld": True} if is_withheld else {}
-            return to_jsonable_python({"messages": answers, "details": result.llm_output} | withheld)
+            infos = [each.generation_info for each in result.generations]
+            return to_jsonable_python({"messages": answers, "details": result.llm_output, "infos": infos} | withheld)
 
         async def start(config: object) -> Any:
             answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
@@ -139,7 +141,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         recorded = await once(ensure_config(), "model", identity, start, detail=detail)
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
-        generations = [ChatGeneration(message=each) for each in messages_from_dict(recorded["messages"])]
+        answers = zip(messages_from_dict(recorded["messages"]), recorded["infos"], strict=True)
+        generations = [ChatGeneration(message=each, generation_info=info) for each, info in answers]
         node_answers.get({})[generations[0].message.id] = "isWithheld" in recorded
         for each in generations if is_typed else ():
             if (extra := each.message.additional_kwargs).get("parsed") is not None:

@@ -11,7 +11,7 @@ from ._aliases import containers_of
 from ._context import all_members, public_members
 from ._replay import local
 
-Access = Literal["reads", "writes"] | None
+Access = Literal["reads", "appends", "writes"] | None
 
 #: The inline tools around the running code that hold a context's lock. Their delegates do not wait for them.
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
@@ -22,12 +22,20 @@ _LOCK_PACKAGES = frozenset({"asyncio", "anyio", "threading", "_thread"})
 
 
 class ContextLock:
-    """One call's turn. It follows the earlier calls that use any of the same objects."""
+    """One call's turn. It follows the earlier calls that use any of the same objects.
 
-    def __init__(self, queue: list["ContextLock"], objects: Collection[object]) -> None:
+    Calls that only append pass their `call`. They overlap each other, unless they are equal.
+    """
+
+    def __init__(self, queue: list["ContextLock"], objects: Collection[object], call: object = None) -> None:
         # The objects stay alive, so that their IDs stay unique.
         self._queue, self._objects = queue, {id(each): each for each in objects}
         self._holders, self._turn = lock_holders.get(), required("a tool").create_future()
+        self._call = call
+
+    def _excludes(self, other: "ContextLock") -> bool:
+        may_overlap = None not in (self._call, other._call) and self._call != other._call
+        return not (may_overlap or self._objects.keys().isdisjoint(other._objects.keys()))
 
     def locked(self) -> bool:
         """Whether the call has to wait. A delegate passes the waiting calls of others, which may wait for its tool."""
@@ -35,7 +43,7 @@ class ContextLock:
         for each in self._queue:
             is_earlier = is_earlier and each is not self
             is_ahead = each._turn.done() or (is_earlier and each._holders == self._holders)
-            if is_ahead and each not in self._holders and not each._objects.keys().isdisjoint(self._objects.keys()):
+            if is_ahead and each not in self._holders and self._excludes(each):
                 return True
         return False
 
@@ -76,10 +84,10 @@ def _queue(use: str, call: object = None) -> list[ContextLock]:
     return local(("context locks", use, () if use == "step" else lock_holders.get(), call), list)
 
 
-def _writers_lock(context: object, use: str) -> ContextLock:
+def _writers_lock(context: object, use: str, call: object = None) -> ContextLock:
     """The contexts of parallel agents may share a lock or a member, such as a budget."""
     members = filter(_is_mutable, containers_of(public_members(context)) if access.get() else ())
-    return ContextLock(_queue(use), [context, *members, *filter(_is_lock, all_members(context).values())])
+    return ContextLock(_queue(use), [context, *members, *filter(_is_lock, all_members(context).values())], call)
 
 
 def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None:
@@ -92,6 +100,8 @@ def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None
         return None
     if has_lock or access.get() == "writes":
         return _writers_lock(context, use)
+    if access.get() == "appends":
+        return _writers_lock(context, use, (id(context), call))
     return ContextLock(_queue(use, call), [context])
 
 

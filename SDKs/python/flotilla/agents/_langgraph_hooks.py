@@ -377,6 +377,7 @@ def install() -> None:
     store = "a replay would find other values in this store; use it in a tool or a step"
     history = "every replay would append to this message history; keep the messages in a list or a Transcript"
     for kind, name, problem in (
+        (InMemoryStore, "__init__", "a replay would find this store empty; create it outside the workflow"),
         (InMemoryStore, "batch", store),
         (InMemoryStore, "abatch", store),
         (RunnableWithMessageHistory, "_merge_configs", history),

@@ -10,7 +10,7 @@ from langchain_core.callbacks import AsyncCallbackHandler
 from langchain_core.language_models import BaseChatModel
 from langchain_core.messages import AIMessageChunk, BaseMessage
 from langchain_core.output_parsers.openai_tools import make_invalid_tool_call, parse_tool_call
-from langchain_core.outputs import ChatGenerationChunk
+from langchain_core.outputs import ChatGenerationChunk, ChatResult
 from langgraph.constants import TAG_NOSTREAM
 
 #: LangChain raises a plain `ValueError` for an empty stream.
@@ -38,6 +38,8 @@ class Tokens(AsyncCallbackHandler):
         self._write = write
         self._calls: list[AIMessageChunk] = []
         self.has_streamed = False
+        #: The latest value of each member of OpenAI's chunks. LangChain adds up or joins those that a server repeats.
+        self.latest: dict[str, Any] = {}
 
     async def on_llm_new_token(self, token: Any, *, chunk: Any = None, **details: Any) -> None:
         self.has_streamed = True
@@ -49,6 +51,21 @@ class Tokens(AsyncCallbackHandler):
         return output
 
     tap_output_aiter = tap_output_iter
+
+    def complete(self, result: ChatResult) -> None:
+        """Adds what only the result of a plain call has, such as `token_usage`."""
+        if not self.has_streamed or result.llm_output is not None:
+            return
+        answer: Any = result.generations[0]
+        message, latest = answer.message, self.latest
+        message.usage_metadata = latest.get("usage_metadata", message.usage_metadata)
+        names = {"usage": "token_usage", "model": "model_name", "id": "id", "system_fingerprint": "system_fingerprint"}
+        result.llm_output = {name: latest[key] for key, name in names.items() if key in latest}
+        if "usage" not in latest and (usage := message.usage_metadata):
+            result.llm_output |= _provider_usage(usage, message.response_metadata)
+        message.response_metadata |= result.llm_output
+        for members in (message.response_metadata, answer.generation_info or {}) if "finish_reason" in latest else ():
+            members["finish_reason"] = latest["finish_reason"]
 
     def correct(self, message: Any) -> None:
         """Parses the tool calls again, because LangChain completes the truncated JSON of a stream."""
@@ -72,11 +89,23 @@ class Tokens(AsyncCallbackHandler):
             ]
 
 
+def _provider_usage(usage: Any, metadata: dict[str, Any]) -> dict[str, Any]:
+    """Returns LangChain's counts in Anthropic's form, or else in OpenAI's, which most integrations share."""
+    read, written = usage["input_tokens"], usage["output_tokens"]
+    if metadata.get("model_provider") != "anthropic":
+        counts = {"prompt_tokens": read, "completion_tokens": written, "total_tokens": usage["total_tokens"]}
+        return {"token_usage": metadata.get("token_usage") or counts}
+    details = usage.get("input_token_details", {})
+    cached = {f"{kind}_input_tokens": details.get(kind) or 0 for kind in ("cache_read", "cache_creation")}
+    counts = {"input_tokens": read - sum(cached.values()), "output_tokens": written} | cached
+    return {"usage": metadata.get("usage") or counts}
+
+
 def _is_call(block: object) -> bool:
     return isinstance(block, dict) and block.get("type") in ("tool_call", "tool_call_chunk")
 
 
-def prepared(chat: Any) -> Any:
+def prepared(chat: Any, tokens: Tokens) -> Any:
     """Requires a finish reason if the model's protocol has one. Asks any server of OpenAI's protocols for the usage."""
     if chat.require_finish_signal is None and type(chat)._requires_finish_signal is not _NEVER_FINISHES:
         chat = chat.model_copy(update={"require_finish_signal": True})
@@ -88,6 +117,9 @@ def prepared(chat: Any) -> Any:
         converted = chat._convert_chunk_to_generation_chunk(chunk, *args, **kwargs)
         if converted and chunk.get("choices") and (refusal := chunk["choices"][0]["delta"].get("refusal")):
             converted.message.additional_kwargs["refusal"] = refusal
+        members = chunk | (chunk.get("choices") or [{}])[0]
+        members["usage_metadata"] = converted and getattr(converted.message, "usage_metadata", None)
+        tokens.latest |= {name: item for name, item in members.items() if item}
         return converted
 
     copy = chat.model_copy(update={"stream_usage": chat.stream_usage is not False})

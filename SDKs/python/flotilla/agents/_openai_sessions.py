@@ -14,6 +14,7 @@ from .._execution import in_workflow
 from ..errors import WrongState
 from ._calls import Options, record, refuse
 from ._context import own_context
+from ._replay import local
 
 _Wrapper = agents.RunContextWrapper[Any] | None
 
@@ -74,7 +75,21 @@ class DurableSession(agents.SessionABC):
     async def _call(self, method: str, wrapper: _Wrapper, *args: object) -> Any:
         if not in_workflow():
             return await self._plain(method, wrapper, *args)
-        return await self._record(method, lambda own: self._plain(method, own, *args), wrapper)
+        place = self._place(advances=method != "get_items")
+
+        async def call(own: _Wrapper) -> list[Any]:
+            return [place, await self._plain(method, own, *args)]
+
+        # A failed agent makes calls of its own. After a retry, their records must not answer later ones.
+        while (recorded := await self._record(method, call, wrapper))[0] < place:
+            pass
+        return recorded[1]
+
+    def _place(self, *, advances: bool) -> int:
+        """Returns the number of this execution's earlier writes."""
+        writes = local("session writes", collections.Counter[str])
+        writes[self.session_id] += advances
+        return writes[self.session_id] - advances
 
     async def get_items(self, limit: int | None = None, *, wrapper: _Wrapper = None) -> Any:
         return await self._call("get_items", wrapper, limit)
@@ -84,6 +99,7 @@ class DurableSession(agents.SessionABC):
             await self._plain("add_items", wrapper, items)
             return
         name = "add_items"
+        self._place(advances=True)
         while items:
             written = await self._record(name, functools.partial(self._write, items), wrapper)
             # A failed agent saves only its finished calls. After a retry, that record stands for this write.

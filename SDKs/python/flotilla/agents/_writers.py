@@ -128,6 +128,9 @@ class _Search:
             match node:
                 case ast.Call():
                     self._call(function, scope, node, names)
+                case ast.Return(ast.expr() as value) if not any((*positional, *named.values())):
+                    # The search does not follow the context out of a getter.
+                    self.writes |= self._reach(value, names) == _Reach.CONTEXT
                 case ast.AugAssign(ast.Name(name)):
                     self.writes |= bool(names.get(name))
                 case ast.Attribute(owner, name, ast.Store() | ast.Del()):
@@ -210,7 +213,8 @@ class _Search:
         if isinstance(call.func, ast.Attribute) and (reach := self._reach(call.func.value, names)):
             self.writes |= name in _CHANGING_METHODS
             self.appends |= name in _APPENDS
-            self.reads |= reach == _Reach.CONTEXT and not inspect.isfunction(getattr(type(self._context), name, None))
+            method = getattr(type(self._context), name, None)
+            self.reads |= reach == _Reach.CONTEXT and (not inspect.isfunction(method) or self._is_library(method))
             for kind in self._classes:
                 self.visit(inspect.getattr_static(kind, name, None), [reach, *positional], named)
             return
@@ -229,7 +233,7 @@ class _Search:
         passes_parameter = any(isinstance(each, ast.Name) and each.id in parameters for each in arguments)
         is_near = getattr(callee, "__module__", "") == caller.__module__ or len(self._seen) == 1
         is_near = is_near or id(caller) in self._tools
-        if (passes_parameter and is_near) or any(given):
+        if ((passes_parameter or not arguments) and is_near) or any(given):
             self.visit(callee, positional, named)
         # `asyncio.to_thread` and its like take a function before its arguments.
         for place, each in enumerate(call.args[:2]):
@@ -286,5 +290,7 @@ def access_of(function: object, context: object) -> Access:
         or (search.is_blind and encoded_members(members))
     ):
         return "writes"
+    if search.appends:
+        return "appends"
     used = encoded_members({name: item for name, item in members.items() if search.used & {name, None}})
     return "reads" if used or search.reads else None
