@@ -165,6 +165,16 @@ def test_the_text_events_of_an_agent_are_joined(node: BlockingNode, page: Browse
     page.sees("Turn 7.", ".emitted")
 
 
+def test_an_approval_is_shown_as_one_wait(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.review, id="review")
+    eventually(lambda: ["second" in each["name"] for each in run.describe()["waits"]] in ([True, False], [False, True]))
+    visit(page, "review")
+    page.sees("approval:second", ".waits")
+    page.sees("approval:first", ".name")
+    assert len(page.texts(".waits li")) == 1
+    assert not [name for name in page.texts(".name") if "flotilla." in name]
+
+
 def test_a_difference_is_accepted_only_after_a_confirmation(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.shipment, id="shipment")
     eventually(lambda: run.describe()["waits"])

@@ -43,7 +43,7 @@ async def announcing_withdrawal(request: ApprovalRequest) -> AsyncIterator[None]
         nonlocal condition
         for retries in itertools.count():
             # `flotilla.condition` would evaluate its predicate again, and so ignore the record.
-            condition = execution.call(frames.CONDITION, f"approval:{request.id}")
+            condition = execution.call(frames.CONDITION, f"flotilla.approval:{request.id}")
             record_end()
             await condition.reply()
             if is_withdrawn:

@@ -3,6 +3,7 @@
 import asyncio
 
 import flotilla
+import flotilla.agents
 
 MARKUP = "<img src=x onerror=alert(1)><u>bold</u>"
 
@@ -96,4 +97,10 @@ async def chat(turn: int) -> None:
     await flotilla.continue_as_new(await more.receive())
 
 
-WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown, chat]
+@flotilla.workflow
+async def review() -> None:
+    await flotilla.agents.approval("first", timeout=0.01)
+    await flotilla.agents.approval("second")
+
+
+WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown, chat, review]

@@ -5,6 +5,7 @@ import { h } from "./dom.js";
 import { badge, duration, failureText, localized, plural, runLink, runTime, section, statuses, table } from "./parts.js";
 import { problemList } from "./problems.js";
 import { chart, measure } from "./rates.js";
+import { ownWaits } from "./rows.js";
 
 /// How many runs of a kind are named here.
 const few = 5;
@@ -37,7 +38,7 @@ export default {
         chart("Commit latency", rates.latency, duration)),
       !error && h("div.columns", null,
         section("Longest running", table("Longest running", ["Run", "Running for", "Waits for"],
-          waits?.map((run) => ({ key: run.run, cells: [runLink(run.id), runTime(run), run.waits.length ? localized(run.waits[0].description) : "a running step"] })),
+          waits?.map((run) => ({ key: run.run, cells: [runLink(run.id), runTime(run), localized(ownWaits(run)[0]?.description ?? "a running step")] })),
           "No run is older than 10 seconds.")),
         section("Latest failures", table("Latest failures", ["Run", "Error"],
           failures?.map((run) => ({ key: run.id, cells: [runLink(run.id), run.failure && h("span.brief", null, failureText(run.failure))] })), "No run has failed."))),

@@ -6,13 +6,16 @@
 import { instant, keyOf } from "./history.js";
 
 const summaryStream = "$stream/flotilla.summary";
-const sdkPatchPrefix = "$patched/flotilla.";
+const sdkRecord = /^\$(patched|condition)\/flotilla\./;
 
 /// The engine's records that say what the workflow did. All others that begin with "$" are internal.
 const calls = new Map(Object.entries({
   $child: "child", $childEnd: "child", $condition: "condition", $signal: "sent", $cancel: "cancel", $patched: "patch",
   $cancelled: "cancellation", $continuing: "continue as new", "$left out": "left out", $event: "event", $state: "state",
 }));
+
+/// Leaves out the conditions that an SDK adds to a wait of the workflow.
+export const ownWaits = (run) => run.waits.filter(({ reason, name }) => !sdkRecord.test(`$${reason}/${name}`));
 
 const split = (name) => /^([^/]*)\/?(.*)$/s.exec(name).slice(1);
 
@@ -50,7 +53,7 @@ class Folder {
   step(event) {
     const { at, occurrence, failure } = event;
     const [prefix, rest] = split(event.name);
-    const call = event.name.startsWith(sdkPatchPrefix) ? null : calls.get(prefix);
+    const call = sdkRecord.test(event.name) ? null : calls.get(prefix);
     const kind = prefix[0] !== "$" ? "step" : call ?? (failure ? "step" : "internal");
     const began = at - event.durationNanoseconds / 1e6;
     if (kind !== "internal") {
@@ -118,7 +121,7 @@ class Folder {
     for (const step of run.failedSteps) {
       if (step.nextAt) amend(step, step.failedAt, { failure: step.failure, attempts: step.attempts, nextAt: step.nextAt });
     }
-    for (const wait of run.waits) {
+    for (const wait of ownWaits(run)) {
       if (!wait.since || ["sleep", "retry", "child", "paused"].includes(wait.reason)) continue;
       const key = keyOf(wait.reason === "condition" ? wait.reason : `wait ${wait.reason}`, wait);
       if (!this.rows.has(key)) Object.assign(this.row(wait.reason, wait.name, wait.occurrence, instant(wait.since), key), { isWait: true, wait });

@@ -3,6 +3,7 @@
 import { acceptButton, controlButton, forkFrom } from "./actions.js";
 import { h } from "./dom.js";
 import { button, capital, failureText, localized, moment, runLink, runTime, text } from "./parts.js";
+import { ownWaits } from "./rows.js";
 
 const differencePrefix = "nondeterminism: ";
 const waitsMax = 10;
@@ -43,7 +44,7 @@ function waits(run) {
   const reasons = [];
   if (run.cancelRequestedAt && !run.finishedAt) reasons.push(["Cancellation requested ", moment(run.cancelRequestedAt), run.reason && `: ${run.reason}`]);
   if (run.queue?.reason) reasons.push([run.queue.name && `queue ${run.queue.name}: `, localized(run.queue.reason)]);
-  for (const wait of run.waits) {
+  for (const wait of ownWaits(run)) {
     if (wait.reason === "paused") continue;
     const isChild = wait.reason === "child" || wait.reason === "delivery";
     reasons.push([
