@@ -256,3 +256,45 @@ async def test_an_inline_tool_may_handle_its_own_unknown_outcome(name: str) -> N
         await run._session.crash(1)
         await run._session.restart(1)
         assert await run.result(timeout=30) == "Done: checked"
+
+
+@pytest.mark.parametrize("shop", SHOPS.values())
+async def test_a_tool_that_is_interrupted_while_its_result_is_emitted_does_not_run_again(shop, monkeypatch):
+    async def charge() -> str:
+        charges.append(1)
+        return "charged"
+
+    async def slow_emit(event):
+        await emit(event)
+        if isinstance(event, flotilla.agents.ToolResult) and not is_emitting.is_set():
+            is_emitting.set()
+            await asyncio.Event().wait()
+
+    @flotilla.step
+    async def flaky() -> None:
+        await is_emitting.wait()
+        if errors:
+            raise errors.pop()
+
+    @flotilla.workflow(strict=True)
+    async def both() -> str:
+        async with asyncio.TaskGroup() as group:
+            answer = group.create_task(ask("charge"))
+            await flaky()
+        return answer.result()
+
+    ask, charges, errors, is_emitting, emit = (
+        shop(charge),
+        [],
+        [ValueError()],
+        asyncio.Event(),
+        flotilla.agents.events.emit,
+    )
+    monkeypatch.setattr(flotilla.agents.events, "emit", slow_emit)
+    async with asyncio.timeout(30), flotilla.Node([both], memory=True) as node:
+        run = await node.start(both)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        assert await run.result() == "Done: charged"
+    assert charges == [1]

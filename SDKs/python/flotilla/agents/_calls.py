@@ -267,7 +267,9 @@ async def call_tool(
             result = await body()
         if show and (shown := show(result)):
             text = _text(shown[0])[:_SHOWN_MAX] if shows_data else ""
-            await events.emit(ToolResult(call.call_id, call.name, text, shown[1]))
+            # The tool has had its effect, so an interruption of its step must not drop the result.
+            with contextlib.nullcontext() if options.inline else contextlib.suppress(asyncio.CancelledError):
+                await events.emit(ToolResult(call.call_id, call.name, text, shown[1]))
         return result
 
     async def run() -> Any:
