@@ -1,6 +1,8 @@
 """The features of LangGraph and LangChain in a workflow."""
 
 import asyncio
+import importlib
+import sys
 from typing import Any
 
 import openai
@@ -8,6 +10,7 @@ import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import HumanInTheLoopMiddleware
 from langchain_core.documents import Document
+from langchain_core.language_models import GenericFakeChatModel
 from langchain_core.messages import HumanMessage, ToolMessage, messages_to_dict
 from langchain_openai import ChatOpenAI
 from langgraph.checkpoint.memory import InMemorySaver
@@ -409,3 +412,26 @@ async def test_a_store_that_a_replay_would_find_empty_is_refused() -> None:
         InMemoryStore()
 
     assert "outside the workflow" in await refusal_of(ask)
+
+
+async def test_a_module_that_a_workflow_imports_may_create_a_store(tmp_path, monkeypatch) -> None:
+    async def ask(script: str) -> str:
+        return type(importlib.import_module("notes").store).__name__
+
+    (tmp_path / "notes.py").write_text("from langgraph.store.memory import InMemoryStore\nstore = InMemoryStore()\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    try:
+        assert await result_of(ask) == "InMemoryStore"
+    finally:
+        sys.modules.pop("notes", None)
+
+
+async def test_a_stream_without_usage_has_no_details_to_combine() -> None:
+    async def ask(script: str) -> Any:
+        return (await model(Counting(messages=iter(["hello"]))).ainvoke(script)).content
+
+    class Counting(GenericFakeChatModel):
+        def _combine_llm_outputs(self, outputs):
+            return {"total": sum(each["token_usage"]["total_tokens"] for each in outputs if each is not None)}
+
+    assert await result_of(ask) == "hello"

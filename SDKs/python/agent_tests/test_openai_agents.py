@@ -296,6 +296,7 @@ async def test_a_conversations_session_needs_an_id_and_gets_items_without_made_u
     assert "conversation_id" in await refusal_of(output(shop(), session=session(Stored())))
     await result_of(output(shop(), session=session(Stored(conversation_id="c1"))), "hello")
     assert [each.get("id") for each in written] == [None, None]
+    assert "in a step" in await refusal_of(lambda _: session(Stored(conversation_id="c1")).clear_session())
 
 
 async def test_a_structured_result_keeps_its_class() -> None:
@@ -332,3 +333,49 @@ async def test_the_turn_after_a_retry_reads_the_whole_session(tmp_path: Path, se
             await started.retry()
             await started.result()
     assert [each["role"] for each in server.requests[-1]["messages"]].count("tool") == 2
+
+
+async def test_a_redone_turn_and_a_later_one_each_store_their_items_once(tmp_path: Path, server: ModelServer) -> None:
+    @flotilla.workflow(strict=True)
+    async def chat() -> None:
+        failures = []
+        for script in ("hello", "refund"):
+            try:
+                await run(shop(tools=[tool(refund)]), script, session=session(memory))
+            except openai.BadRequestError as failure:
+                failures.append(failure)
+        if failures:
+            raise failures[0]
+
+    server.failures = [(400, {})]
+    with contextlib.closing(agents.SQLiteSession("ann", tmp_path / "db")) as memory:
+        async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
+            with pytest.raises(flotilla.RunFailed):
+                await (started := await node.start(chat)).result()
+            await started.retry()
+            await started.result()
+        stored = [each.get("role", each.get("type")) for each in await memory.get_items()]
+    assert stored == ["user", "user", "function_call", "function_call_output", "assistant", "assistant"]
+
+
+async def test_a_deploy_that_adds_a_write_does_not_repeat_a_removal(tmp_path: Path, caplog) -> None:
+    @flotilla.workflow
+    async def chat() -> None:
+        if added:
+            await session(memory).add_items(added)
+        await session(memory).pop_item()
+        await flotilla.agents.approval("end")
+
+    added = []
+    with contextlib.closing(agents.SQLiteSession("ann", tmp_path / "db")) as memory:
+        await memory.add_items([{"role": "user", "content": each} for each in "ab"])
+        async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
+            (request,) = await events_of(started := await node.start(chat), ApprovalRequest, 1)
+            await started.pause()
+            added.append({"role": "user", "content": "c"})
+            await started.resume()
+            await answer(started, request.id, True)
+            await started.result()
+        assert [each["content"] for each in await memory.get_items()] == ["a", "c"]
+    assert "is new before the recorded step" in caplog.text
+    caplog.clear()

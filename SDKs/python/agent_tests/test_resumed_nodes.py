@@ -14,7 +14,7 @@ from langgraph.types import Command, TimeoutPolicy
 import flotilla
 from flotilla.langgraph import checkpointer, tool
 from model_server import call_of
-from shops import echo, events_of, reason_for_pause, refusal_of, result_of
+from shops import echo, events_of, reason_for_pause, refusal_of, replayed_in_reverse, result_of
 from test_langgraph import THREAD, chat, confirm, output, result_of_node
 from test_repeats import Bank
 
@@ -356,12 +356,43 @@ async def test_a_retry_repeats_the_failed_request_and_not_that_of_its_fallback(b
     assert [each["model"] for each in server.requests] == ["primary", "backup", "primary"]
 
 
-async def test_a_call_with_random_values_ends_if_each_record_causes_a_replay(pay, payments):
+async def test_a_call_with_a_random_id_ends_if_each_record_causes_a_replay(pay, payments):
     @flotilla.workflow
     async def shop() -> None:
-        arguments = {"order": "A", "key": uuid.uuid4().hex}
-        await pay.ainvoke({"type": "tool_call", "id": uuid.uuid4().hex, "name": "pay", "args": arguments})
+        await pay.ainvoke({"type": "tool_call", "id": uuid.uuid4().hex, "name": "pay", "args": {"order": "A"}})
 
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True, replay_always=True) as node:
         await (await node.start(shop)).result(timeout=10)
     assert payments == ["A"]
+
+
+async def test_after_a_retry_no_request_takes_the_record_of_an_error_handler(server):
+    @flotilla.workflow(strict=True)
+    async def shop() -> None:
+        try:
+            for name in "draft", "review":
+                await chat(name).ainvoke("hello")
+        except Exception:
+            await chat("apology").ainvoke("hello")
+            raise
+
+    server.failures = [(400, {})]
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(shop)).result()
+        await run.retry()
+        await run.result()
+    assert [each["model"] for each in server.requests] == ["draft", "apology", "draft", "review"]
+
+
+async def test_a_direct_call_does_not_take_the_start_of_another_as_its_approval(payments):
+    async def pay(order: str) -> None:
+        """Pays."""
+        payments.append(order)
+
+    async def ask(order: str) -> object:
+        return await (guarded if order == "large" else free).ainvoke({"order": order})
+
+    guarded, free = tool(pay, needs_approval=True), tool(pay)
+    await replayed_in_reverse(ask, "small", "large")
+    assert payments == ["small", "large"]

@@ -570,3 +570,14 @@ def test_a_use_is_found_behind_a_method_of_a_library_or_a_getter():
         running_context().seat = "12A"
 
     assert (access_of(saves, Booking()), access_of(books, Booking())) == ("reads", "writes")
+
+
+def log_of(ctx):
+    return ctx.deps.log
+
+
+def test_a_member_that_a_helper_returns_may_be_changed():
+    def clears(ctx):
+        log_of(ctx).clear()
+
+    assert (access_of(clears, Shop()), access_of(log_of, Shop())) == ("writes", "reads")

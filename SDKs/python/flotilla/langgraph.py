@@ -9,7 +9,7 @@ from typing import Any, TypeVar, overload
 from langchain_core import tools
 from langchain_core.callbacks import AsyncCallbackManagerForLLMRun
 from langchain_core.language_models import BaseChatModel
-from langchain_core.messages import ToolMessage, message_to_dict, messages_from_dict
+from langchain_core.messages import BaseMessage, ToolMessage, message_to_dict, messages_from_dict
 from langchain_core.outputs import ChatGeneration, ChatResult
 from langchain_core.runnables.config import ensure_config
 from langchain_core.tools import BaseTool
@@ -76,6 +76,11 @@ def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
     return [ToolCall(each["id"] or "", each["name"], each["args"]) for each in calls]
 
 
+def _generation(message: BaseMessage, keys: list[str] | None) -> ChatGeneration:
+    info = {key: item for key, item in message.response_metadata.items() if key in keys} if keys else None
+    return ChatGeneration(message=message, generation_info=info)
+
+
 def _validated(schema: type[BaseModel], text: str) -> BaseModel:
     try:
         return schema.model_validate_json(text)
@@ -127,7 +132,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
             answers = [message_to_dict(each.message) for each in result.generations]
             # A replay emits the same text, even if a deploy has added or removed the middleware.
             withheld = {"isWithheld": True} if is_withheld else {}
-            infos = [each.generation_info for each in result.generations]
+            # The message's metadata have the values, which may be large, as `logprobs` are.
+            infos = [each.generation_info and list(each.generation_info) for each in result.generations]
             return to_jsonable_python({"messages": answers, "details": result.llm_output, "infos": infos} | withheld)
 
         async def start(config: object) -> Any:
@@ -142,7 +148,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
         answers = zip(messages_from_dict(recorded["messages"]), recorded["infos"], strict=True)
-        generations = [ChatGeneration(message=each, generation_info=info) for each, info in answers]
+        generations = [_generation(message, keys) for message, keys in answers]
         node_answers.get({})[generations[0].message.id] = "isWithheld" in recorded
         for each in generations if is_typed else ():
             if (extra := each.message.additional_kwargs).get("parsed") is not None:

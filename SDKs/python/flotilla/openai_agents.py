@@ -76,6 +76,7 @@ async def _run_with_approvals(
     agent: Agent[Any], input: Any, config: agents.RunConfig, timeout: Duration | None, options: dict[str, Any]
 ) -> RunResult:
     context = options.get("context")
+    _begin_turn(input, options)
 
     async def ask(item: agents.ToolApprovalItem) -> None:
         name, arguments = item.name or "tool", parsed(item.arguments or "{}")
@@ -112,8 +113,7 @@ async def _run_checked(self: AgentRunner, starting_agent: Agent[Any], *args: Any
     if in_workflow():
         config = kwargs.get("run_config") or {}
         _check_agent(starting_agent, config.get("model") if isinstance(config, dict) else config.model, set())
-        if not isinstance(kwargs.get("session"), DurableSession | None):
-            refuse("every replay would repeat the writes of this session; wrap it in flotilla.openai_agents.session")
+        _begin_turn(args[0] if args else kwargs.get("input"), kwargs)
     outer = _first_agent.get()
     _first_agent.set(starting_agent.name)
     try:
@@ -124,6 +124,13 @@ async def _run_checked(self: AgentRunner, starting_agent: Agent[Any], *args: Any
 
 
 AgentRunner.run = _run_checked  # type: ignore[method-assign]
+
+
+def _begin_turn(input: object, options: dict[str, Any]) -> None:
+    if isinstance(given := options.get("session"), DurableSession):
+        options["session"] = given.for_turn(_identity(_items(input)) if isinstance(input, str | list) else None)
+    elif given is not None:
+        refuse("every replay would repeat the writes of this session; wrap it in flotilla.openai_agents.session")
 
 
 def _check_agent(agent: object, override: object, seen: set[int]) -> None:

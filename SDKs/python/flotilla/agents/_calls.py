@@ -1,6 +1,7 @@
 """Runs a model request or a tool call as a step."""
 
 import asyncio
+import collections
 import contextlib
 import dataclasses
 import json
@@ -23,7 +24,7 @@ from ._context_locks import await_writers, lock_holders, lock_of
 from ._decisions import decisions
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed
-from ._replay import count, digest, settled
+from ._replay import count, digest, local, settled
 from ._retries import retry_after
 
 Body = Callable[[], Awaitable[Any]]
@@ -171,8 +172,14 @@ async def request_model(
     calls = await decisions().move_on(answered)
     proceed()
     # Requests may differ only in their model or system prompt. After a retry, none may take a later one's record.
-    own = digest([asker, identity, calls])
-    recorded = await record("model", request, options, (own, count(f"model:{own}")))
+    # That retry may undo a failure, so the requests that follow one have a name of their own.
+    failures, own = local("failed requests", collections.Counter[str]), digest([asker, identity, calls])
+    name = f"model:{failures[own] + 1}" if failures[own] else "model"
+    try:
+        recorded = await record(name, request, options, (own, count(f"{name}:{own}")))
+    except Exception:
+        failures[own] += 1
+        raise
     # Outside strict mode, a request with other messages takes the record at its position.
     if recorded["asker"] != asker:
         required("an agent").doubt(

@@ -75,8 +75,8 @@ class Decisions:
         The detail is an approval's timeout, or how a step uses its context.
         A framework that runs approved calls after their siblings passes their `context`, since the order matters then.
         """
-        # Workflow code may make a call of its own, and draw its ID or an argument at random.
-        key, run = digest(call.name), owner()
+        # Workflow code may make a call of its own, and draw its ID at random.
+        key, run = digest([call.name, call.arguments]), owner()
         # Middleware may edit a call, and some providers reuse IDs.
         entry = min(
             (each for each in self._open if each.call.call_id == call.call_id),

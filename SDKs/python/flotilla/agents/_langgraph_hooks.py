@@ -7,8 +7,10 @@ import contextlib
 import functools
 import importlib
 import importlib.util
+import itertools
 import random
 import time
+import traceback
 import uuid
 from collections.abc import AsyncIterator, Iterator
 from contextvars import ContextVar
@@ -337,10 +339,17 @@ def _as_streamed_agent_run(method: Any) -> Any:
     return stream
 
 
+def _is_importing() -> bool:
+    """Whether workflow code imports a module, whose top level runs only once."""
+    frames = (frame for frame, _ in traceback.walk_stack(None))
+    own = itertools.takewhile(lambda frame: frame.f_code is not _loop.WorkflowLoop.run.__code__, frames)
+    return any(frame.f_code.co_name == "<module>" for frame in own)
+
+
 def _outside_workflows(method: Any, problem: str) -> Any:
     @functools.wraps(method)
     def checked(*args: Any, **kwargs: Any) -> Any:
-        if in_workflow():
+        if in_workflow() and not _is_importing():
             refuse(problem)
         return method(*args, **kwargs)
 

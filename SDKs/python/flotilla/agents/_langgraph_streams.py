@@ -60,10 +60,12 @@ class Tokens(AsyncCallbackHandler):
         message, latest = answer.message, self.latest
         message.usage_metadata = latest.get("usage_metadata", message.usage_metadata)
         names = {"usage": "token_usage", "model": "model_name", "id": "id", "system_fingerprint": "system_fingerprint"}
-        result.llm_output = {name: latest[key] for key, name in names.items() if key in latest}
+        details = {name: latest[key] for key, name in names.items() if key in latest}
         if "usage" not in latest and (usage := message.usage_metadata):
-            result.llm_output |= _provider_usage(usage, message.response_metadata)
-        message.response_metadata |= result.llm_output
+            details |= _provider_usage(usage, message.response_metadata)
+        message.response_metadata |= details
+        # Integrations expect the usage in any details that they combine.
+        result.llm_output = details if details.keys() & {"token_usage", "usage"} else None
         for members in (message.response_metadata, answer.generation_info or {}) if "finish_reason" in latest else ():
             members["finish_reason"] = latest["finish_reason"]
 

@@ -14,7 +14,7 @@ from .._execution import in_workflow
 from ..errors import WrongState
 from ._calls import Options, record, refuse
 from ._context import own_context
-from ._replay import local
+from ._replay import count
 
 _Wrapper = agents.RunContextWrapper[Any] | None
 
@@ -38,8 +38,17 @@ def _keys(items: list[Any]) -> list[list[Any]]:
 class DurableSession(agents.SessionABC):
     """Reads and writes another session in steps."""
 
-    def __init__(self, inner: agents.Session) -> None:
+    def __init__(self, inner: agents.Session, turn: str = "", question: object = None) -> None:
         self._inner, self.session_settings = inner, getattr(inner, "session_settings", None)
+        self._turn, self._question = turn, question
+
+    def for_turn(self, question: object) -> "DurableSession":
+        """Gives an agent's steps names of their own. After a retry, those of a failed one must not answer another's."""
+        if self._turn:
+            return self
+        marked = DurableSession(self._inner, f":{count(f'session:{self.session_id}') + 1}", question)
+        marked.session_settings = self.session_settings
+        return marked
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:
@@ -70,26 +79,13 @@ class DurableSession(agents.SessionABC):
                 own.context = own_context.get()
             return await body(own)
 
-        return await record(f"session:{name}", attempt, Options(), self.session_id, wrapper and wrapper.context)
+        identity = self.session_id, self._question
+        return await record(f"session:{name}{self._turn}", attempt, Options(), identity, wrapper and wrapper.context)
 
     async def _call(self, method: str, wrapper: _Wrapper, *args: object) -> Any:
         if not in_workflow():
             return await self._plain(method, wrapper, *args)
-        place = self._place(advances=method != "get_items")
-
-        async def call(own: _Wrapper) -> list[Any]:
-            return [place, await self._plain(method, own, *args)]
-
-        # A failed agent makes calls of its own. After a retry, their records must not answer later ones.
-        while (recorded := await self._record(method, call, wrapper))[0] < place:
-            pass
-        return recorded[1]
-
-    def _place(self, *, advances: bool) -> int:
-        """Returns the number of this execution's earlier writes."""
-        writes = local("session writes", collections.Counter[str])
-        writes[self.session_id] += advances
-        return writes[self.session_id] - advances
+        return await self._record(method, lambda own: self._plain(method, own, *args), wrapper)
 
     async def get_items(self, limit: int | None = None, *, wrapper: _Wrapper = None) -> Any:
         return await self._call("get_items", wrapper, limit)
@@ -99,7 +95,6 @@ class DurableSession(agents.SessionABC):
             await self._plain("add_items", wrapper, items)
             return
         name = "add_items"
-        self._place(advances=True)
         while items:
             written = await self._record(name, functools.partial(self._write, items), wrapper)
             # A failed agent saves only its finished calls. After a retry, that record stands for this write.
@@ -125,4 +120,6 @@ class DurableSession(agents.SessionABC):
         return await self._call("pop_item", wrapper)
 
     async def clear_session(self, *, wrapper: _Wrapper = None) -> None:
+        if in_workflow() and isinstance(self._inner, agents.OpenAIConversationsSession):
+            refuse("a replay would keep the ID of the deleted conversation; delete it in a step, and use a new one")
         await self._call("clear_session", wrapper)

@@ -94,7 +94,7 @@ class _Search:
         kinds = {type(self._context), *map(type, containers_of(public_members(self._context)))}
         return {base for kind in kinds for base in kind.__mro__}
 
-    def visit(self, function: Any, positional: list[_Reach], named: dict[str, _Reach]) -> None:
+    def visit(self, function: Any, positional: list[_Reach], named: dict[str, _Reach], is_helper: bool = True) -> None:
         """Takes the reach of each argument."""
         while isinstance(function, functools.partial):
             function, positional = function.func, [*(_Reach.NOTHING for _ in function.args), *positional]
@@ -104,7 +104,7 @@ class _Search:
         if (
             inner := function.function if isinstance(function, Step) else getattr(function, "__wrapped__", None)
         ) is not None:
-            self.visit(types.MethodType(inner, *bound) if bound else inner, positional[len(bound) :], named)
+            self.visit(types.MethodType(inner, *bound) if bound else inner, positional[len(bound) :], named, is_helper)
         if not inspect.isfunction(function) or self._is_library(function):
             return
         code = function.__code__
@@ -124,13 +124,14 @@ class _Search:
         unread = {*callees, *(part for each in callees if each.attr in _APPENDS for part in _receivers(each))}
         owners = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript | ast.Assign)}
         owners |= {node.value for node in nodes if isinstance(node, ast.keyword) and node.arg in _HOLDERS}
+        is_getter = is_helper and not any((*positional, *named.values()))
         for node in nodes:
             match node:
                 case ast.Call():
                     self._call(function, scope, node, names)
-                case ast.Return(ast.expr() as value) if not any((*positional, *named.values())):
-                    # The search does not follow the context out of a getter.
-                    self.writes |= self._reach(value, names) == _Reach.CONTEXT
+                case ast.Return(ast.expr() as value) | ast.Yield(ast.expr() as value) if is_getter:
+                    # The search does not follow the context out of a helper that has found it by itself.
+                    self.writes |= bool(self._reach(value, names))
                 case ast.AugAssign(ast.Name(name)):
                     self.writes |= bool(names.get(name))
                 case ast.Attribute(owner, name, ast.Store() | ast.Del()):
@@ -148,7 +149,7 @@ class _Search:
     def _delegate(self, agent: object, gets_context: bool) -> None:
         for function in (each for find in tool_finders for each in find(agent, gets_context)):
             self._tools.add(id(function))
-            self.visit(function, [], {})
+            self.visit(function, [], {}, is_helper=False)
 
     def _is_library(self, function: types.FunctionType) -> bool:
         """Whether a function is installed apart from the tool and the context. Frameworks are too large to search."""
@@ -279,7 +280,7 @@ def access_of(function: object, context: object) -> Access:
         return None
     search, members = _Search(function, context), public_members(context)
     try:
-        search.visit(function, [], {})
+        search.visit(function, [], {}, is_helper=False)
     except Exception:
         # The file may have changed since its import, and a callee may be any proxy.
         search.is_blind = True
