@@ -74,7 +74,7 @@ def asker_of(name: str, tools: list[Any], inline: Collection[int] = (), **option
 @pytest.fixture
 def hidden_changes(monkeypatch):
     """Lets calls overlap, as if their source did not show their changes."""
-    monkeypatch.setattr(_writers._Search, "visit", lambda *_: None)
+    monkeypatch.setattr(_writers._Search, "visit", lambda *_, **__: None)
 
 
 @pytest.mark.usefixtures("hidden_changes")
