@@ -381,6 +381,9 @@ async def test_after_a_retry_no_request_takes_the_record_of_an_error_handler(ser
         with pytest.raises(flotilla.RunFailed):
             await (run := await node.start(shop)).result()
         await run.retry()
+        for problem in "would start anew", "had other arguments":
+            assert problem in await reason_for_pause(run)
+            await run.resume(accept=True)
         await run.result()
     assert [each["model"] for each in server.requests] == ["draft", "apology", "draft", "review"]
 

@@ -4,6 +4,7 @@ import asyncio
 import functools
 import sys
 import weakref
+import zlib
 from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -63,6 +64,8 @@ class Execution(WorkflowLoop):
     #: A handler's failure has cancelled the function's scope, in which only shielded calls still run.
     is_abandoned = False
     turn_flags = 0
+    #: Sums up the names of the failed calls so far. It differs in a replay once an operator's retry has undone one.
+    failure_checksum = 0
     #: What the adapters of agent frameworks keep for this execution.
     agent_state: dict[object, Any] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
@@ -162,6 +165,8 @@ class Execution(WorkflowLoop):
                 if flags & frames.HEARD:
                     self.has_heard = True
                 if (call := self.calls.pop(number, None)) is not None:
+                    if kind == frames.FAILURE and isinstance(call, Call):
+                        self.failure_checksum += zlib.crc32(call.label.encode(errors="replace") + b".")
                     if not (kind == frames.FAILURE and self._grace and self._grace.repeat_wait(call, payload)):
                         call.resolve(kind, flags, name, payload)
                 elif self.handlers is not None:
@@ -294,7 +299,7 @@ class Execution(WorkflowLoop):
         """Unwinds the function, because the run has finished, was evicted or has moved."""
         self.is_over = self.is_replaying = self._is_silent = True
         self.is_in_turn = self.is_held = False
-        if self.branches or self._generators:
+        if self.branches or self._generators or self._held_generators:
             self.run(self.unwind)
         # These form cycles, and the collector should not be needed to free a run's values.
         for raiser in self._raisers:

@@ -7,6 +7,7 @@ import gc
 import logging
 import sys
 import types
+import weakref
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextvars import Context
@@ -447,6 +448,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         self._created = 0
         self._generators: list[AsyncGenerator[Any, Any]] = []
         self._generators_max = 64
+        #: Those that workflow code holds, after `close_abandoned_generators`.
+        self._held_generators: weakref.WeakKeyDictionary[AsyncGenerator[Any, Any], None] | None = None
 
     def time(self) -> float:
         return self.nanoseconds / 1e9
@@ -607,7 +610,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         outer, hooks = asyncio._get_running_loop(), sys.get_asyncgen_hooks()
         self.program_loop = outer.program_loop if isinstance(outer, WorkflowLoop) else outer
         asyncio._set_running_loop(self)
-        sys.set_asyncgen_hooks(self._keep_generator, None)
+        sys.set_asyncgen_hooks(self._keep_generator, self._finalize_generator)
         try:
             function()
         finally:
@@ -615,11 +618,29 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             asyncio._set_running_loop(outer)
 
     def _keep_generator(self, generator: AsyncGenerator[Any, Any]) -> None:
+        if self._held_generators is not None:
+            self._held_generators[generator] = None
+            return
         # The collector would finalize it at a different point in each replay.
         if len(self._generators) >= self._generators_max:
             self._generators = [each for each in self._generators if getattr(each, "ag_frame", None)]
             self._generators_max = 64 + 2 * len(self._generators)
         self._generators.append(generator)
+
+    def close_abandoned_generators(self) -> None:
+        """From now on, closes a generator when its last reference goes, as asyncio does.
+
+        That is not the default, because it would add the calls of their cleanup to the replays of older runs.
+        """
+        self._held_generators = weakref.WeakKeyDictionary(dict.fromkeys(self._generators))
+        self._generators = []
+
+    def _finalize_generator(self, generator: AsyncGenerator[Any, Any]) -> None:
+        # A collection runs outside the loop, and at a different point in each replay.
+        if asyncio._get_running_loop() is self:
+            self.create_task(_close_generators([generator]))
+        else:
+            self._generators.append(generator)
 
     def awaits_cancellation(self) -> bool:
         """Whether a cancelled task needs another turn to end. anyio spins until it has, so this turn must not wait."""
@@ -682,6 +703,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
 
     def unwind(self) -> None:
         """Ends all tasks and generators now. Their calls have no effect any more."""
+        self._generators += self._held_generators or ()
+        self._held_generators = None
         for _ in range(_UNWINDINGS_MAX):
             if not self.branches:
                 if not self._generators:

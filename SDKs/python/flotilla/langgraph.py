@@ -138,8 +138,9 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
 
         async def start(config: object) -> Any:
             answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
-            node = ensure_config()["metadata"].get("langgraph_node")
-            return await request_model(request, options, node or "", identity, answered, _calls_in)
+            node = (own := ensure_config())["metadata"].get("langgraph_node")
+            prompt, context = [detail, _langgraph_tools.settings_of(own)], _langgraph_tools.context_of(own)
+            return await request_model(request, options, node or "", identity, answered, _calls_in, prompt, context)
 
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])
         # A deploy may edit the system prompt of a recorded request. Within one execution, that is another request.

@@ -103,8 +103,8 @@ async def _run_with_approvals(
 
 
 _run = AgentRunner.run
-#: Tells the requests of a guardrail or a delegate from those of an agent with the same input.
-_first_agent = ContextVar("flotilla.first_agent", default="")
+#: The name and the context that tell the requests of a guardrail or a delegate from others with the same input.
+_first_agent: ContextVar[tuple[str, object]] = ContextVar("flotilla.first_agent", default=("", None))
 
 
 @functools.wraps(_run)
@@ -114,8 +114,10 @@ async def _run_checked(self: AgentRunner, starting_agent: Agent[Any], *args: Any
         config = kwargs.get("run_config") or {}
         _check_agent(starting_agent, config.get("model") if isinstance(config, dict) else config.model, set())
         _begin_turn(args[0] if args else kwargs.get("input"), kwargs)
-    outer = _first_agent.get()
-    _first_agent.set(starting_agent.name)
+    outer, context = _first_agent.get(), kwargs.get("context")
+    _first_agent.set(
+        (starting_agent.name, context.context if isinstance(context, agents.RunContextWrapper) else context)
+    )
     try:
         async with agent_run() if in_workflow() else contextlib.nullcontext():
             return await _run(self, starting_agent, *args, **kwargs)
@@ -293,8 +295,12 @@ class _Model(Model):
 
         items = _items(kwargs["input"] if "input" in kwargs else args[1])
         answered = {each.get("call_id") for each in items if "output" in each}
+        answers = [each.get("content") for each in items if each.get("role") == "assistant"]
+        prompts = [each.get("content") for each in items if each.get("role") in ("system", "developer")]
+        prompt = [self.model, args[0] if args else kwargs.get("system_instructions"), prompts, answers[-1:]]
+        asker, context = _first_agent.get()
         recorded = await request_model(
-            request, self._options, _first_agent.get(), _identity(items), answered, _calls_in
+            request, self._options, asker, _identity(items), answered, _calls_in, prompt, context
         )
         # The client library does not validate either, and providers differ in details.
         output = responses.Response.construct(output=recorded["output"]).output

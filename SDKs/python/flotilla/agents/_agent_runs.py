@@ -30,6 +30,8 @@ _current: ContextVar["AgentRun | None"] = ContextVar("flotilla.agent_run", defau
 _enclosing_tools: ContextVar[tuple["_Tool", ...]] = ContextVar("flotilla.tools", default=())
 #: Gets the tasks of the tools that start. They may finish after their caller was cancelled.
 started_tools: ContextVar[list[asyncio.Task[Any]] | None] = ContextVar("flotilla.started_tools", default=None)
+#: Identifies the model's response and its call that this task starts or asks about. Providers reuse their own IDs.
+origin = ContextVar("flotilla.origin", default="")
 
 
 def interrupted(name: str) -> OutcomeUnknown:
@@ -59,6 +61,7 @@ class _Tool:
                 return await body()
 
         self.name, self.key, self.task = name, key, required("a tool").create_task(run())
+        self.origin = origin.get()
         self.is_abandoned = self.is_in_doubt = self.is_interrupted = False
 
     def steps(self) -> dict[Call, Invocation]:
@@ -89,6 +92,8 @@ class AgentRun:
     _is_ending = _is_over = False
     #: The retry or the fallback of LangChain that this run stands for, if it has one input.
     wrapper: object = None
+    #: Identifies the latest response of its model.
+    response_id = ""
     #: Gets the run's error, or None, after its tools have ended.
     on_end: Callable[[BaseException | None], Awaitable[None]] | None = None
 
@@ -206,6 +211,16 @@ async def agent_run(wrapper: object = None) -> AsyncIterator[None]:
         run.wrapper = wrapper
         with run.entered():
             yield
+
+
+def current_agent() -> AgentRun | None:
+    """Returns the innermost run."""
+    return _current.get()
+
+
+def enclosing_origin() -> str:
+    """Returns the `origin` of the inline tool around the running code."""
+    return "".join(tool.origin for tool in _enclosing_tools.get()[-1:])
 
 
 def owner() -> AgentRun | None:

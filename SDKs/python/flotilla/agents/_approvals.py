@@ -15,7 +15,7 @@ from .._records import checkpoint, uuid
 from .._runs import Run
 from .._session import path
 from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut
-from ._agent_runs import noting, proceed
+from ._agent_runs import enclosing_origin, noting, origin, proceed
 from ._context_locks import Access, access
 from ._decisions import decisions
 from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, events, has_large_number
@@ -51,6 +51,7 @@ async def approval(
     proceed()
     with noting():
         await decisions().move_on()
+        origin.set(enclosing_origin())
         return await _ask(name, arguments, call_id, timeout)
 
 
@@ -120,7 +121,7 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
 
     shown = str(arguments) if has_large_number(arguments) else arguments
     # The encoding sorts sets.
-    own = digest(parse(encode(shown)))
+    own = digest([origin.get(), parse(encode(shown))])
     is_replacement = await _replaces_another(name, own)
     # Some providers reuse the IDs of calls, and a late answer must not approve another call.
     id = (await uuid(f"approval:{name}:{own}")).hex
@@ -151,7 +152,8 @@ def answer(run: BlockingRun[Any], id: str, approved: bool, reason: str = "") -> 
 def answer(run: Run[Any] | BlockingRun[Any], id: str, approved: bool, reason: str = "") -> object:
     """Answers an `ApprovalRequest`. The model gets the `reason` of a denial. Await it unless the run is blocking.
 
-    Raises `NotFound` for an unknown ID, and `AlreadyCompleted` after another answer, the timeout or a cancellation.
+    Raises `NotFound` for an unknown ID, and `AlreadyCompleted` after another answer, the timeout or the run's
+    cancellation. An answer to a request that the agent has withdrawn has no effect.
     """
     if not isinstance(approved, bool):
         raise TypeError(f"approved must be True or False, not {approved!r}")

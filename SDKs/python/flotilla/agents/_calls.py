@@ -1,7 +1,6 @@
 """Runs a model request or a tool call as a step."""
 
 import asyncio
-import collections
 import contextlib
 import dataclasses
 import json
@@ -17,14 +16,15 @@ from .._encoding import warn
 from .._execution import required
 from .._steps import Retry, Step, step
 from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, Unencodable, WrongState
-from ._agent_runs import UNRECORDED, interrupted, noting, proceed, run_tool, unrepeated
+from ._agent_runs import UNRECORDED, enclosing_origin, interrupted, noting, origin, proceed, run_tool, unrepeated
 from ._approvals import withdrawable
 from ._context import Changes, lost, watching_captures
 from ._context_locks import await_writers, lock_holders, lock_of
 from ._decisions import decisions
+from ._equal_requests import place_of
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed
-from ._replay import count, digest, local, settled
+from ._replay import digest, settled
 from ._retries import retry_after
 
 Body = Callable[[], Awaitable[Any]]
@@ -158,10 +158,12 @@ async def request_model(
     identity: object,
     answered: Collection[object],
     calls_in: Callable[[Any], list[ToolCall]],
+    prompt: object,
+    context: object,
 ) -> Any:
     """Records a model request of an agent or a node, unless that has to end.
 
-    The request holds the results of the `answered` call IDs.
+    The request holds the results of the `answered` call IDs. `prompt` has what a deploy may edit, such as the model.
     """
 
     async def request() -> Any:
@@ -170,16 +172,11 @@ async def request_model(
 
     proceed()
     calls = await decisions().move_on(answered)
+    own = digest([asker, identity, calls, enclosing_origin()])
+    # The keys of answered calls are unique.
+    place = 0 if calls else await place_of(asker, own, prompt, context)
     proceed()
-    # Requests may differ only in their model or system prompt. After a retry, none may take a later one's record.
-    # That retry may undo a failure, so the requests that follow one have a name of their own.
-    failures, own = local("failed requests", collections.Counter[str]), digest([asker, identity, calls])
-    name = f"model:{failures[own] + 1}" if failures[own] else "model"
-    try:
-        recorded = await record(name, request, options, (own, count(f"{name}:{own}")))
-    except Exception:
-        failures[own] += 1
-        raise
+    recorded = await record("model", request, options, (own, place))
     # Outside strict mode, a request with other messages takes the record at its position.
     if recorded["asker"] != asker:
         required("an agent").doubt(
@@ -261,7 +258,10 @@ async def call_tool(
     `closure` is the function of a tool that workflow code has declared.
     `hidden` has the arguments that readers do not see.
     """
-    identity = call.call_id if has_stable_id else "", digest([call.arguments, hidden] if hidden else call.arguments)
+    identity = (
+        (origin.get(), has_stable_id and call.call_id),
+        digest([call.arguments, hidden] if hidden else call.arguments),
+    )
     if not (shows_data := options.stream and not is_guarded.get()):
         call = dataclasses.replace(call, arguments=None)
     elif len(arguments := _text(call.arguments)) > _SHOWN_MAX or has_large_number(call.arguments):

@@ -15,9 +15,9 @@ from .. import _failures
 from .._decoding import parse
 from .._encoding import encode
 from .._execution import required
-from ._agent_runs import AgentRun, owner
+from ._agent_runs import AgentRun, current_agent, enclosing_origin, origin, owner
 from ._events import ToolCall
-from ._replay import digest, local
+from ._replay import count, digest, local
 
 _MEANINGS = {
     "ask": "a request for approval",
@@ -56,7 +56,6 @@ class Decisions:
 
     def __init__(self) -> None:
         self._open: list[_Open] = []
-        self._counts = collections.Counter[str]()
         #: The recorded starts that have answered an approval which a deploy has added.
         self._granted = collections.defaultdict[str, list[Any]](list)
         # A replay would get parallel replies in one turn, and the first execution in several.
@@ -68,6 +67,8 @@ class Decisions:
         self._open += [_Open(call, digest([response_id, call]), run, has_siblings=len(calls) > 1) for call in calls]
         if run is not None:
             run.on_end = functools.partial(self._end, run)
+        if (innermost := current_agent()) is not None:
+            innermost.response_id = response_id
 
     async def decide(self, call: ToolCall, wanted: str, detail: object, context: object) -> list[Any]:
         """Returns the decision to follow, and its detail. A replay may differ only in whether it asks.
@@ -83,6 +84,7 @@ class Decisions:
             key=lambda each: (each.call != call, each.owner is not run, len(each.decisions)),
             default=_Open(call, key, run),
         )
+        origin.set(enclosing_origin() if entry.key == key else entry.key)
         recorded = await self._fix(entry, wanted, detail)
         may_differ = not needs_same_approvals.get() and (context is None or not entry.has_siblings)
         if may_differ and wanted == "ask" and recorded[0] in _STARTS:
@@ -142,17 +144,17 @@ class Decisions:
         execution.branch().raise_owed()
         return recorded
 
-    async def fixed(self, key: str, own: object) -> Any:
-        """Returns the JSON that the first execution had at this use of a key."""
+    async def fixed(self, key: str, own: object, use: int | None = None) -> Any:
+        """Returns the JSON that the first execution had at this use of a key, or at the given one."""
         async with self._lock:
-            recorded = await self._next(key, own)
+            recorded = await self._next(key, own, use)
         required("an agent").branch().raise_owed()
         return recorded
 
-    async def _next(self, key: str, own: object) -> Any:
-        self._counts[key] += 1
+    async def _next(self, key: str, own: object, use: int | None = None) -> Any:
+        use = count(f"call:{key}") if use is None else use
         # A fork drops the records with this prefix that follow its step.
-        return parse(await required("an agent")._fix_defaults(f"call:{key}", self._counts[key] - 1, encode(own)))
+        return parse(await required("an agent")._fix_defaults(f"call:{key}", use, encode(own)))
 
 
 def _difference(call: ToolCall, recorded: str, wanted: str) -> str:

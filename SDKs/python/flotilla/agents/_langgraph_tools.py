@@ -144,7 +144,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
         source = _source_of(self)
-        closure, context = source if is_local else None, _context_of(config, tool_input)
+        closure, context = source if is_local else None, context_of(config, tool_input)
 
         async def start(counting: Any) -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
@@ -191,12 +191,16 @@ def _injected(input: Any, call: ToolCall) -> dict[str, str]:
     return {name: data.decode() for name, data in members.items()}
 
 
+def settings_of(config: Any) -> dict[str, bytes]:
+    """Returns the application's data in a config."""
+    return encoded_members(
+        {name: item for name, item in config["configurable"].items() if not name.startswith(_INTERNAL)}
+    )
+
+
 def _own_settings(config: Any) -> dict[str, bytes]:
     """Returns the data in a config that differ from those of the running node."""
-    own, inherited = (
-        encoded_members({name: item for name, item in each["configurable"].items() if not name.startswith(_INTERNAL)})
-        for each in (config, running_node.get() or config)
-    )
+    own, inherited = settings_of(config), settings_of(running_node.get() or config)
     return {name: data for name, data in own.items() if data != inherited.get(name)}
 
 
@@ -209,7 +213,7 @@ def _arguments(tool: BaseTool, input: Any, call: ToolCall) -> dict[str, Any] | N
     return tool._filter_injected_args(valid) if isinstance(valid, dict) and isinstance(input, dict) else {}
 
 
-def _context_of(config: Any, input: object) -> object:
+def context_of(config: Any, input: object = None) -> object:
     """Middleware may give a tool another context than that of its graph."""
     given = [each for each in input.values() if isinstance(each, ToolRuntime)] if isinstance(input, dict) else []
     return getattr(given[0] if given else config["configurable"].get(RUNTIME), "context", None)
@@ -224,7 +228,7 @@ async def _call(
     closure: object,
     injected: object,
 ) -> Any:
-    context = _context_of(config, input)
+    context = context_of(config, input)
     if options.inline:
         body = functools.partial(execute, input, config=config)
         return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))

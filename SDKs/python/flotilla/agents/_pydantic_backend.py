@@ -2,6 +2,7 @@
 
 import base64
 import dataclasses
+import functools
 import re
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
@@ -17,11 +18,12 @@ from .._attempts import current_step
 from .._execution import in_workflow
 from .._steps import Step
 from ..errors import StepFailed, StepTimedOut, Unencodable
-from ._agent_runs import interrupted
+from ._agent_runs import current_agent, enclosing_origin, interrupted
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
 from ._context_locks import Access
+from ._equal_requests import place_of
 from ._events import ToolCall
 from ._outputs import argument_defaults, restored
 from ._pydantic_steps import counting, detached, tool_usage
@@ -51,6 +53,24 @@ def identity_of(history: list[messages.ModelMessage]) -> str:
     results = [each for each in parts if isinstance(each, messages.ToolReturnPart) and isinstance(each.content, str)]
     questions = [each.content for each in parts if isinstance(each, messages.UserPromptPart)]
     return digest([questions, [each.content for each in sorted(results, key=lambda each: each.tool_call_id)]])
+
+
+def _prompt_of(history: list[messages.ModelMessage]) -> list[object]:
+    """Returns the system prompt, and the model's last answer."""
+    parts = [part for message in history for part in message.parts]
+    answers = [each.content for each in parts if isinstance(each, messages.TextPart)]
+    prompts = [each.content for each in parts if isinstance(each, messages.SystemPromptPart)]
+    return [prompts, answers[-1:], [getattr(each, "instructions", None) for each in history[-1:]]]
+
+
+async def _occasion(name: str, arguments: tuple[Any, ...]) -> object:
+    """Tells an agent's other steps, such as its lists of tools, from those of the agents that a retry adds."""
+    if (run := current_agent()) is not None and run.response_id:
+        return run.response_id
+    if (ctx := next((each for each in arguments if isinstance(each, RunContext)), None)) is None:
+        return None
+    key = digest([name, ctx.prompt, enclosing_origin()])
+    return key, await place_of(name.partition("__")[0], key, None, ctx.deps)
 
 
 def _answered(history: list[messages.ModelMessage]) -> set[object]:
@@ -163,10 +183,11 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         if isinstance(operation_id, durable.ToolsetCallToolId):
             return await self._call_tool(cache_key[0], cache_key[2], body, config)
         if isinstance(operation_id, durable.ModelRequestId):
-            agent, history = name.partition("__model.")[0], cache_key[1]
+            agent, (model, history, *_, ctx) = name.partition("__model.")[0], cache_key
+            request, prompt = functools.partial(detached, body), [model, _prompt_of(history)]
             try:
                 return await request_model(
-                    lambda: detached(body), config, agent, identity_of(history), _answered(history), _calls_in
+                    request, config, agent, identity_of(history), _answered(history), _calls_in, prompt, ctx.deps
                 )
             except StepFailed as error:
                 if not isinstance(error.cause, StepTimedOut):
@@ -178,7 +199,7 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             _listed.set(self.functions)
             return await detached(body)
 
-        return await record(name, listing, config)
+        return await record(name, listing, config, await _occasion(name, cache_key))
 
     async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:
         async def counted() -> Any:

@@ -15,6 +15,7 @@ from .._decoding import convert, decoder, parse
 from .._encoding import encode
 from .._execution import in_workflow
 from ..errors import Unencodable
+from ._agent_runs import current_agent
 from ._aliases import copied, first_difference
 from ._approvals import denial
 from ._calls import Options, call_tool, check_plain_call, refuse
@@ -101,8 +102,11 @@ async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunCo
         except ModelRetry as retry:
             return {"retry": retry.message}
 
-    # An agent that starts over has the same prompt, but its tools may have returned other results.
-    started = ToolCall(digest([call_id, conversation]), name, digest([ctx.agent and ctx.agent.name, ctx.prompt]))
+    # An agent that starts over has the same prompt, but another response.
+    run = current_agent()
+    started = ToolCall(
+        digest([call_id, run and run.response_id]), name, digest([ctx.agent and ctx.agent.name, ctx.prompt])
+    )
     closure = function if current.is_local else None
     outcome = await call_tool(started, lambda: counting(ctx, body), options, None, ctx.deps, closure=closure)
     if "usage_delta" in outcome:

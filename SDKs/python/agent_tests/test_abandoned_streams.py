@@ -1,0 +1,66 @@
+"""A workflow leaves the stream of a graph without closing it."""
+
+import asyncio
+import contextlib
+from typing import Any
+
+import pytest
+from langchain.agents import create_agent
+
+import flotilla
+from flotilla.agents import ApprovalAnswer
+from flotilla.langgraph import tool
+from shops import events_of, started
+from test_langgraph import chat
+
+pytestmark = pytest.mark.flotilla
+
+go = flotilla.Signal("go", None)
+
+
+@pytest.mark.parametrize("is_wrapped", [False, True])
+async def test_a_break_ends_the_agent(is_wrapped):
+    async def pay() -> None:
+        """Pays."""
+        payments.append(1)
+
+    def stream(script: str) -> Any:
+        return create_agent(chat(), [tool(pay)]).astream_events({"messages": [("user", script)]})
+
+    async def wrapped(script: str) -> Any:
+        async for event in stream(script):
+            yield event
+
+    async def ask(script: str) -> None:
+        async for event in (wrapped if is_wrapped else stream)(script):
+            if event["event"] == "on_chat_model_end":
+                break
+        # An agent that continued would have paid before this one ends.
+        await create_agent(chat()).ainvoke({"messages": [("user", "hello")]})
+        await flotilla.sleep(1)
+
+    payments = []
+    async with started(ask, "pay") as run:
+        await run.result(timeout=30)
+    assert payments == []
+
+
+async def test_a_timeout_in_the_body_of_the_loop_withdraws_an_approval():
+    async def look() -> None:
+        """Acts."""
+
+    async def ask(script: str) -> None:
+        agent = create_agent(chat(), [tool(look), tool(look, needs_approval=True).model_copy(update={"name": "pay"})])
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(None) as timer:
+                async for update in agent.astream({"messages": [("user", script)]}, stream_mode="updates"):
+                    if "tools" in update:
+                        timer.reschedule(asyncio.get_running_loop().time() + 1)
+                        await go.receive()
+        await go.receive()
+
+    async with started(ask, "look pay") as run:
+        (withdrawal,) = await asyncio.wait_for(events_of(run, ApprovalAnswer, 1), 10)
+        await run.signal(go)
+        await run.result(timeout=30)
+    assert not withdrawal.approved

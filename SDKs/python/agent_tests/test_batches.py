@@ -1,0 +1,200 @@
+"""One agent serves several customers in turn, and an operator retries the failure of the first."""
+
+import asyncio
+import dataclasses
+from typing import Any
+
+import agents
+import pydantic_ai
+import pytest
+from langchain.agents import create_agent
+from langgraph.prebuilt import ToolRuntime
+from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
+
+import flotilla
+import test_langgraph as graphs
+import test_openai_agents as runners
+import test_pydantic_ai as typed
+from flotilla import langgraph, openai_agents
+from flotilla.agents import ApprovalRequest, answer, approval
+from flotilla.pydantic_ai import Durability, ToolOptions
+from model_server import call_of
+from shops import SHOPS, echo, events_of
+
+pytestmark = pytest.mark.flotilla
+
+NAMES = ["ann", "bob", "cy"]
+SERVED = ["bob", "cy", "ann"]
+
+
+@dataclasses.dataclass
+class Customer:
+    name: str
+    log: list[str]
+
+
+class Batch:
+    def __init__(self, framework: str, guard: str = "") -> None:
+        self.framework, self.guard, self.prompt = framework, guard, "Be brief."
+        self.sent, self.asked, self.pauses, self.outages = [], [], [], []
+
+    async def deliver(self, name: str) -> str:
+        self.sent.append(name)
+        return f"sent to {name}"
+
+    async def ask(self, script: str, customer: Customer) -> str:
+        async def send(ctx) -> str:
+            """Sends."""
+            own = ctx.deps if self.framework == "pydantic-ai" else ctx.context
+            own.log.append(own.name)
+            if inline:
+                await approval("send")
+                return await flotilla.step(self.deliver)(own.name)
+            return await self.deliver(own.name)
+
+        inline, asks = self.guard == "inline", self.guard == "option"
+        if self.framework == "pydantic-ai":
+            send.__annotations__["ctx"] = pydantic_ai.RunContext[Any]
+            durability = Durability(tools={"send": ToolOptions(inline=inline)})
+            tools = [pydantic_ai.Tool(send, requires_approval=asks)]
+            return await typed.output(typed.shop(durability, tools=tools, instructions=self.prompt), deps=customer)(
+                script
+            )
+        if self.framework == "openai-agents":
+            send.__annotations__["ctx"] = agents.RunContextWrapper[Any]
+            tools = [openai_agents.tool(agents.function_tool(send, needs_approval=asks), inline=inline)]
+            return await runners.output(runners.shop(tools=tools, instructions=self.prompt), context=customer)(script)
+        send.__annotations__["ctx"] = ToolRuntime[Any]
+        tools = [langgraph.tool(send, inline=inline, needs_approval=asks)]
+        agent = create_agent(graphs.chat(), tools, system_prompt=self.prompt)
+        return await graphs.output(agent, context=customer)(script)
+
+    async def settle(self, run: flotilla.Run[Any], accepts: bool) -> None:
+        while (facts := await run.describe())["status"] not in ("completed", "failed"):
+            if facts["status"] == "paused":
+                assert accepts, facts["reason"]
+                self.pauses.append(facts["reason"])
+                await run.resume(accept=True)
+            elif self.guard:
+                try:
+                    requests = await asyncio.wait_for(events_of(run, ApprovalRequest, len(self.asked) + 1), 0.2)
+                except TimeoutError:
+                    continue
+                for each in requests[len(self.asked) :]:
+                    # A retry repeats the emits that have followed its failure.
+                    is_new = each.id not in self.asked
+                    self.asked.append(each.id)
+                    if is_new:
+                        await answer(run, each.id, True)
+            await asyncio.sleep(0.02)
+
+    async def retried(self, script: str = "send", repair: Any = lambda: None) -> list[str]:
+        @flotilla.step
+        async def load(name: str) -> str:
+            if self.outages:
+                raise self.outages.pop()
+            return name
+
+        @flotilla.workflow(strict=True)
+        async def batch() -> list[str]:
+            answers, failures, log = [], [], []
+            for name in NAMES:
+                try:
+                    answers.append(await self.ask(script.format(name), Customer(await load(name), log)))
+                except Exception as failure:
+                    failures.append(failure)
+            if failures:
+                raise failures[0]
+            return answers
+
+        async with asyncio.timeout(30), flotilla.Node([batch], memory=True) as node:
+            await self.settle(run := await node.start(batch), False)
+            repair()
+            await run.retry()
+            await self.settle(run, True)
+            answers = await run.result()
+            self.prompt = "Be kind."
+            await flotilla.testing.replay([batch], await run.history())
+        assert [each.split()[-1] for each in answers] == NAMES
+        return self.sent
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("fails", ["model", "step"])
+async def test_equal_prompts_keep_their_customers(name, fails, server):
+    batch = Batch(name)
+    server.failures, batch.outages = ([(401, {})], []) if fails == "model" else ([], [ConnectionError()])
+    assert await batch.retried() == SERVED
+    assert len(server.requests) == 6 + (fails == "model")
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_reused_call_id_does_not_take_the_result_of_another_response(name, server):
+    def repair() -> None:
+        server.replies = [(call_of("send", "{}"), "")]
+
+    server.failures = [(401, {})]
+    server.replies = [each for who in NAMES[1:] for each in ((call_of("send", "{}"), ""), ({"content": who}, ""))]
+    assert await Batch(name).retried("send {}", repair) == SERVED
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("guard", ["option", "inline"])
+async def test_an_approval_counts_only_for_its_own_call(name, guard, server):
+    async def deliver(who: str) -> str:
+        batch.sent.append((who, len(batch.asked)))
+        return who
+
+    server.failures, batch = [(401, {})], Batch(name, guard)
+    batch.deliver = deliver
+    assert await batch.retried("send {}") == [("bob", 1), ("cy", 2), ("ann", 3)]
+    assert len(set(batch.asked)) == 3
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_repaired_system_prompt_does_not_repeat_the_other_customers(name, server):
+    server.failures, batch = [(400, {})], Batch(name)
+    assert await batch.retried("send {}", lambda: setattr(batch, "prompt", "Be exact.")) == SERVED
+    assert "would get the recorded answer" in batch.pauses[-1]
+
+
+async def test_an_output_function_and_a_dynamic_toolset_keep_their_customers(server):
+    async def send(ctx: pydantic_ai.RunContext[Customer], text: str) -> str:
+        return await batch.deliver(ctx.deps.name)
+
+    def tools(ctx: pydantic_ai.RunContext[Customer]) -> Any:
+        return FunctionToolset([pydantic_ai.Tool(lambda: "", name=ctx.deps.name)])
+
+    server.failures, batch = [(401, {})], Batch("pydantic-ai")
+    agent = typed.shop(output_type=pydantic_ai.TextOutput(send), toolsets=[DynamicToolset(tools, id="own")])
+    batch.ask = lambda script, customer: typed.output(agent, deps=customer)(script)
+    assert await batch.retried("hello") == SERVED
+    assert [each["tools"][0]["function"]["name"] for each in server.requests] == ["ann", *SERVED]
+
+
+async def test_a_deploy_may_add_a_step_and_edit_the_prompt_after_a_handled_failure(caplog):
+    @flotilla.step(retry=flotilla.Retry(1))
+    async def fail() -> None:
+        raise ConnectionError
+
+    @flotilla.workflow
+    async def shop() -> None:
+        if batch.prompt == "Be kind.":
+            await echo(1)
+        with pytest.raises(flotilla.StepFailed):
+            await fail()
+        await batch.ask("send", Customer("ann", []))
+        await approval("end")
+
+    batch = Batch("pydantic-ai")
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        (request,) = await events_of(run := await node.start(shop), ApprovalRequest, 1)
+        await run.pause()
+        batch.prompt = "Be kind."
+        await run.resume()
+        await answer(run, request.id, True)
+        await batch.settle(run, False)
+        await run.result()
+    assert batch.sent == ["ann"]
+    assert "is new before the recorded step" in caplog.text
+    caplog.clear()
