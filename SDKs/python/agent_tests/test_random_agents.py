@@ -143,6 +143,8 @@ async def approve_all(run: flotilla.Run[Any], dice: random.Random) -> None:
                     await asyncio.sleep(dice.random() * 0.1)
                     try:
                         await answer(run, event.value.id, True)
+                    except flotilla.errors.AlreadyCompleted:
+                        pass
                     except flotilla.FlotillaError:
                         break
                 seen = max(seen, position)
@@ -199,3 +201,65 @@ async def test_each_call_counts_once_and_reaches_its_own_agent(name, seed, serve
     assert sorted(till.notes) == sorted(each for each in used if each.startswith("note"))
     assert sorted(map(int, re.findall(r"from (\d+)", " ".join(answers)))) == [*range(till.spent)]
     assert sorted(used) == sorted(ended)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("seed", range(int(FIRST), int(LAST or FIRST) + 1))
+async def test_a_retried_batch_serves_each_customer_once(name, seed, server):
+    """The customers have equal scripts, and the workflow raises a failure only after all of them."""
+    dice, ended = random.Random(seed), []
+    scripts = [" ".join(dice.choices(["note", "refund"], k=dice.randint(0, 2))) or "hello" for _ in range(2)]
+    width, failures = dice.randint(1, 3), dice.randint(1, 3)
+    print(f"seed {seed}: {scripts} with {failures} failures, {width} at a time")
+
+    async def effect(tool: str) -> str:
+        await asyncio.sleep(dice.random() * 0.05)
+        ended.append(receipt := f"{tool}#{uuid.uuid4().hex}")
+        return receipt
+
+    @flotilla.step
+    async def load(customer: int) -> None:
+        nonlocal failures
+        if failures and dice.random() < 0.4:
+            failures -= 1
+            if dice.random() < 0.5:
+                raise ConnectionError
+            server.failures.append((400, {}))
+
+    @flotilla.workflow(strict=seed % 2 == 0)
+    async def batch() -> list[list[str]]:
+        async def serve(customer: int) -> list[str]:
+            async with limit:
+                till, answers = Till(customer), []
+                for script in scripts:
+                    await load(customer)
+                    answers.append(await ask(script, till))
+                served.append((customer, re.findall(r"\w+#\w+", " ".join(answers))))
+                return answers
+
+        limit = asyncio.Semaphore(width)
+        results = await asyncio.gather(*map(serve, range(4)), return_exceptions=True)
+        for each in results:
+            if isinstance(each, BaseException):
+                raise each
+        return results
+
+    ask, served = shop_of(name, effect), []
+    async with asyncio.timeout(60), flotilla.Node([batch], memory=True) as node:
+        run = await node.start(batch)
+        approver = asyncio.create_task(approve_all(run, dice))
+        try:
+            while (facts := await run.describe())["status"] != "completed":
+                if facts["status"] == "failed":
+                    await run.retry()
+                elif facts["status"] == "paused":
+                    assert re.search("start anew|came earlier in the run", facts["reason"]), facts["reason"]
+                    await run.resume(accept=True)
+                await asyncio.sleep(0.03)
+        finally:
+            approver.cancel()
+        await flotilla.testing.replay([batch], await run.history())
+
+    receipts = dict(served)
+    assert all(own == receipts[customer] for customer, own in served)
+    assert sorted(each for own in receipts.values() for each in own) == sorted(ended)
