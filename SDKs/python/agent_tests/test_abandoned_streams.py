@@ -10,7 +10,7 @@ from langchain.agents import create_agent
 import flotilla
 from flotilla.agents import ApprovalAnswer
 from flotilla.langgraph import tool
-from shops import events_of, started
+from shops import events_of, result_of, started
 from test_langgraph import chat
 
 pytestmark = pytest.mark.flotilla
@@ -64,3 +64,21 @@ async def test_a_timeout_in_the_body_of_the_loop_withdraws_an_approval():
         await run.signal(go)
         await run.result(timeout=30)
     assert not withdrawal.approved
+
+
+async def test_a_generator_without_an_agent_stays_open():
+    async def numbers() -> Any:
+        try:
+            yield 1
+        finally:
+            closed.append(flotilla.is_replaying())
+
+    async def ask(script: str) -> list[bool]:
+        await chat().ainvoke(script)
+        async for _ in numbers():
+            break
+        await chat().ainvoke(script)
+        return [each for each in closed if not each]
+
+    closed = []
+    assert await result_of(ask, "hello") == []

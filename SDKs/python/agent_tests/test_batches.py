@@ -19,7 +19,7 @@ from flotilla import langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer, approval
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import call_of
-from shops import SHOPS, echo, events_of
+from shops import SHOPS, echo, events_of, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -172,17 +172,19 @@ async def test_an_output_function_and_a_dynamic_toolset_keep_their_customers(ser
     assert [each["tools"][0]["function"]["name"] for each in server.requests] == ["ann", *SERVED]
 
 
-async def test_a_deploy_may_add_a_step_and_edit_the_prompt_after_a_handled_failure(caplog):
+@pytest.mark.parametrize("adds_step", [True, False])
+async def test_a_deploy_may_change_the_steps_around_a_handled_failure_and_edit_the_prompt(adds_step, caplog):
     @flotilla.step(retry=flotilla.Retry(1))
     async def fail() -> None:
         raise ConnectionError
 
     @flotilla.workflow
     async def shop() -> None:
-        if batch.prompt == "Be kind.":
+        if (is_deployed := batch.prompt == "Be kind.") and adds_step:
             await echo(1)
-        with pytest.raises(flotilla.StepFailed):
-            await fail()
+        if adds_step or not is_deployed:
+            with pytest.raises(flotilla.StepFailed):
+                await fail()
         await batch.ask("send", Customer("ann", []))
         await approval("end")
 
@@ -196,5 +198,63 @@ async def test_a_deploy_may_add_a_step_and_edit_the_prompt_after_a_handled_failu
         await batch.settle(run, False)
         await run.result()
     assert batch.sent == ["ann"]
-    assert "is new before the recorded step" in caplog.text
+    assert "after a retry" not in caplog.text
     caplog.clear()
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_prompt_that_is_edited_before_the_retry_of_a_step_repeats_nothing(name):
+    batch = Batch(name)
+    batch.outages = [ConnectionError()]
+    assert await batch.retried("send {}", lambda: setattr(batch, "prompt", "Be exact.")) == SERVED
+
+
+async def test_one_object_may_describe_each_customer_in_turn():
+    async def ask(script: str, customer: Customer) -> str:
+        vars(own := shared.setdefault(id(customer.log), (customer.log, Customer("", [])))[1]).update(name=customer.name)
+        return await Batch.ask(batch, script, Wrapper(own))
+
+    @dataclasses.dataclass
+    class Wrapper:
+        customer: Customer
+        name = property(lambda self: self.customer.name)
+        log = property(lambda self: [])
+
+    batch, shared = Batch("pydantic-ai"), {}
+    batch.outages, batch.ask = [ConnectionError()], ask
+    assert await batch.retried() == SERVED
+
+
+async def test_a_tool_that_captures_another_customer_pauses_the_run():
+    async def ask(script: str, customer: Customer) -> str:
+        async def send() -> str:
+            return await batch.deliver(name)
+
+        name = customer.name
+        return await typed.output(typed.shop(tools=[send]))(script)
+
+    async def settle(run: flotilla.Run[Any], accepts: bool) -> None:
+        await Batch.settle(batch, run, False)
+
+    batch = Batch("pydantic-ai")
+    batch.outages, batch.ask, batch.settle = [ConnectionError()], ask, settle
+    with pytest.raises(AssertionError, match="captures other values"):
+        await batch.retried()
+    assert batch.sent == ["bob", "cy"]
+
+
+async def test_a_deploy_that_adds_a_customer_before_recorded_ones_pauses_the_run():
+    @flotilla.workflow
+    async def shop() -> None:
+        for name in names:
+            await batch.ask("send", Customer(name, []))
+        await approval("end")
+
+    batch, names = Batch("pydantic-ai"), NAMES[1:]
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        await events_of(run := await node.start(shop), ApprovalRequest, 1)
+        await run.pause()
+        names = NAMES
+        await run.resume()
+        assert "has taken the answer" in await reason_for_pause(run)
+    assert batch.sent == ["bob", "cy"]

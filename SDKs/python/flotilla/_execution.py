@@ -299,7 +299,7 @@ class Execution(WorkflowLoop):
         """Unwinds the function, because the run has finished, was evicted or has moved."""
         self.is_over = self.is_replaying = self._is_silent = True
         self.is_in_turn = self.is_held = False
-        if self.branches or self._generators or self._held_generators:
+        if self.branches or self._generators or self._released_generators:
             self.run(self.unwind)
         # These form cycles, and the collector should not be needed to free a run's values.
         for raiser in self._raisers:

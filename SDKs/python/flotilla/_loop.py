@@ -448,8 +448,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         self._created = 0
         self._generators: list[AsyncGenerator[Any, Any]] = []
         self._generators_max = 64
-        #: Those that workflow code holds, after `close_abandoned_generators`.
-        self._held_generators: weakref.WeakKeyDictionary[AsyncGenerator[Any, Any], None] | None = None
+        self._released_generators: weakref.WeakKeyDictionary[AsyncGenerator[Any, Any], None] | None = None
 
     def time(self) -> float:
         return self.nanoseconds / 1e9
@@ -618,22 +617,18 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             asyncio._set_running_loop(outer)
 
     def _keep_generator(self, generator: AsyncGenerator[Any, Any]) -> None:
-        if self._held_generators is not None:
-            self._held_generators[generator] = None
-            return
         # The collector would finalize it at a different point in each replay.
         if len(self._generators) >= self._generators_max:
             self._generators = [each for each in self._generators if getattr(each, "ag_frame", None)]
             self._generators_max = 64 + 2 * len(self._generators)
         self._generators.append(generator)
 
-    def close_abandoned_generators(self) -> None:
-        """From now on, closes a generator when its last reference goes, as asyncio does.
-
-        That is not the default, because it would add the calls of their cleanup to the replays of older runs.
-        """
-        self._held_generators = weakref.WeakKeyDictionary(dict.fromkeys(self._generators))
-        self._generators = []
+    def release_generators(self, is_released: Callable[[Any], bool]) -> None:
+        """Closes these generators when their last reference goes, as asyncio does."""
+        if released := {each: None for each in self._generators if is_released(each)}:
+            self._released_generators = self._released_generators or weakref.WeakKeyDictionary()
+            self._released_generators.update(released)
+            self._generators = [each for each in self._generators if each not in released]
 
     def _finalize_generator(self, generator: AsyncGenerator[Any, Any]) -> None:
         # A collection runs outside the loop, and at a different point in each replay.
@@ -703,8 +698,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
 
     def unwind(self) -> None:
         """Ends all tasks and generators now. Their calls have no effect any more."""
-        self._generators += self._held_generators or ()
-        self._held_generators = None
+        self._generators += self._released_generators or ()
+        self._released_generators = None
         for _ in range(_UNWINDINGS_MAX):
             if not self.branches:
                 if not self._generators:

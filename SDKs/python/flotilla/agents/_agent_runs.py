@@ -99,6 +99,7 @@ class AgentRun:
 
     def __init__(self) -> None:
         self._execution, outer = required("an agent"), _current.get()
+        self._execution.release_generators(_may_stream_agent)
         if outer is not None and (outer._is_over or outer._allows_cleanup()):
             outer = None
         self._outer: AgentRun | None = outer
@@ -196,6 +197,11 @@ class AgentRun:
                 root._error = root._error or link
 
 
+def _may_stream_agent(generator: Any) -> bool:
+    """An agent would continue in its own tasks if the loop kept such a generator after its reader has left."""
+    return bool(generator.ag_running) or "/langchain_core/" in generator.ag_code.co_filename
+
+
 def _class_names(value: object) -> list[str]:
     return [each.__name__ for each in type(value).__mro__]
 
@@ -249,6 +255,7 @@ def noting() -> Iterator[None]:
 
 def proceed() -> None:
     """Precedes each call of an agent, and raises if the agent has to end."""
+    required("an agent").release_generators(_may_stream_agent)
     if (run := _current.get()) is None or run._allows_cleanup():
         return
     if run._root._error is None and not run._is_ending:

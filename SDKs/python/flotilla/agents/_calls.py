@@ -21,7 +21,7 @@ from ._approvals import withdrawable
 from ._context import Changes, lost, watching_captures
 from ._context_locks import await_writers, lock_holders, lock_of
 from ._decisions import decisions
-from ._equal_requests import place_of
+from ._equal_requests import check_captures, place_of
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed
 from ._replay import digest, settled
@@ -294,6 +294,7 @@ async def call_tool(
                         return await announced()
                 if options.inline:
                     return await announced()
+                await check_captures(call.name, digest(identity), closure)
                 with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
                     return await record(f"tool:{call.name}", announced, options, identity, context)
         except Exception as problem:

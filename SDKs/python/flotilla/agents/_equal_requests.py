@@ -5,72 +5,124 @@ ones. So where it has undone a failure, they match by their details: the model, 
 """
 
 import asyncio
+import dataclasses
 import itertools
 from typing import Any
 
 from .._execution import required
-from ._context import encoded_members, public_members
+from ._aliases import parts_of
+from ._context import captured, encoded_members, public_members
 from ._decisions import decisions
 from ._replay import digest, local
 
-_OTHER = "if it is another one, as for another customer"
+_OTHER = "if it is another one, as for the customer whose work is redone"
 _EDITED = "if a deploy, a clock or a random value has caused the difference"
+
+
+@dataclasses.dataclass
+class _Call:
+    details: str
+    #: The same, with the first content of the context's members. Agents may change what they share with later ones.
+    first_details: str
+    failures: int = dataclasses.field(default_factory=lambda: required("an agent").failure_checksum)
+    time: float = dataclasses.field(default_factory=lambda: required("an agent").time())
+
+    async def recorded(self, key: str, use: int | None = None) -> "_Call":
+        return _Call(*await decisions().fixed(key, dataclasses.astuple(self), use))
+
+    def is_delayed(self, recorded: "_Call") -> bool:
+        """Whether a retry has put redone calls before this one. A deploy's added step only changes the time."""
+        return self.failures != recorded.failures and self.time > recorded.time
+
+
+@dataclasses.dataclass
+class _Asker:
+    """What this execution has learned about the requests of an agent or a node."""
+
+    name: str
+    has_edits: bool = False
+    #: When its latest request with messages of its own was first made.
+    unique_at: float = 0
+
+    def doubt(self, action: str, right: str, wrong: str) -> None:
+        required("an agent").doubt(
+            f"after a retry, a request of '{self.name}' has the messages of a recorded one, but another model, "
+            f"system prompt or context, and would {action}; that is right {right}, but {wrong}"
+        )
 
 
 class _Places:
     """The positions of the requests with one key."""
 
-    def __init__(self, asker: str, key: str) -> None:
+    def __init__(self, asker: _Asker, key: str) -> None:
         self._asker, self._key = asker, f"request:{key}"
         self._skipped, self._unseen, self._lock = list[int](), itertools.count(), asyncio.Lock()
+        #: The details of the records that requests with other details have taken.
+        self._given_away = set[str]()
 
-    async def take(self, details: str) -> int:
-        failures = required("an agent").failure_checksum
+    async def take(self, call: _Call) -> int:
         async with self._lock:
             passed: list[int] = []
             try:
-                return await self._search(details, failures, passed)
+                place, recorded = await self._search(call, passed)
             finally:
                 self._skipped = passed + self._skipped
+        if call.details in self._given_away:
+            (execution := required("an agent")).pause(
+                f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages; "
+                "restore the order of those requests, or fork the run from the first of them"
+            )
+            await execution.create_future()
+        if recorded.details != call.details:
+            self._given_away.add(recorded.details)
+        return place
 
-    async def _search(self, details: str, failures: int, passed: list[int]) -> int:
-        own, edited = {details}, local("edited askers", set[str])
+    async def _search(self, call: _Call, passed: list[int]) -> tuple[int, _Call]:
+        asker, former = self._asker, call
         while True:
             place = self._skipped.pop(0) if self._skipped else next(self._unseen)
-            recorded, former = await decisions().fixed(self._key, [details, failures], place)
-            if former == failures:
-                if recorded != details:
-                    edited.add(self._asker)
+            if not call.is_delayed(recorded := await call.recorded(self._key, place)):
+                asker.has_edits |= recorded.first_details != call.first_details
+                asker.unique_at = asker.unique_at if place else recorded.time
                 if passed:
-                    self._doubt("start anew", _OTHER, f"repeats its tools {_EDITED}")
-                return place
+                    asker.doubt("start anew", _OTHER, f"repeats its tools {_EDITED}")
+                return place, recorded
             if not passed:
                 # A later deploy may edit the prompt.
-                own.add(await decisions().fixed(f"{self._key}:{failures}", details))
-            if recorded in own:
-                return place
-            if self._asker in edited:
-                self._doubt("get the recorded answer", _EDITED, f"not {_OTHER}")
-                return place
+                former = await call.recorded(f"{self._key}:{call.failures}")
+            if any(
+                each.details == recorded.details or each.first_details == recorded.first_details
+                for each in (call, former)
+            ):
+                return place, recorded
+            # If the redone work had messages of its own, this request is hardly a part of it.
+            if asker.has_edits or asker.unique_at > recorded.time:
+                asker.doubt("get the recorded answer", _EDITED, f"not {_OTHER}")
+                return place, recorded
             passed.append(place)
 
-    def _doubt(self, action: str, right: str, wrong: str) -> None:
-        required("an agent").doubt(
-            f"after a retry, a request of '{self._asker or 'a model'}' has the messages of a recorded one, but another "
-            f"model, system prompt or context, and would {action}; that is right {right}, but {wrong}"
-        )
 
-
-def _first_digest(value: object) -> str:
-    """The agents that a retry adds may change what they share with later ones."""
+def _first(value: object, content: str) -> str:
     # The entry keeps the value alive, so that its ID stays unique.
-    return local(("first digest", id(value)), lambda: (value, digest(encoded_members({"": value}))))[1]
+    return content if parts_of(value) is None else local(("first content", id(value)), lambda: (value, content))[1]
 
 
-def _subject(context: Any) -> list[str]:
-    return sorted(f"{name} {_first_digest(item)}" for name, item in (public_members(context) or {"": context}).items())
+async def place_of(name: str, key: str, prompt: object, context: Any) -> int:
+    """Returns the position of an agent's or a node's request among those with its key."""
+    members = public_members(context) or {"": context}
+    contents = {member: digest(data) for member, data in encoded_members(members).items()}
+    firsts = {member: _first(members[member], content) for member, content in contents.items()}
+    asker = local(("asker", name), lambda: _Asker(name or "a model"))
+    call = _Call(digest([prompt, contents]), digest([prompt, firsts]))
+    return await local(("places", key), lambda: _Places(asker, key)).take(call)
 
 
-async def place_of(asker: str, key: str, prompt: object, context: object) -> int:
-    """Returns a request's position among those with its key."""
-    return await local(("places", key), lambda: _Places(asker, key)).take(digest([prompt, _subject(context)]))
+async def check_captures(tool: str, key: str, function: object) -> None:
+    """Precedes the step of a tool that workflow code has declared, whose variables may be all that names a customer."""
+    if values := captured(function):
+        call = _Call(digest(values), "")
+        if call.is_delayed(recorded := await call.recorded(f"captures:{key}")) and recorded.details != call.details:
+            required("a tool").doubt(
+                f"after a retry, tool '{tool}' captures other values than in the recorded call, whose result it would "
+                "get; that is wrong if they name another customer, so fork the run, and keep those in the context"
+            )

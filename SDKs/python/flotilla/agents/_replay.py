@@ -23,8 +23,6 @@ def local(key: object, create: Callable[[], T]) -> T:
     execution = required("an agent's state")
     if (values := execution.agent_state) is None:
         values = execution.agent_state = {}
-        # An agent whose stream is left would continue in its own tasks.
-        execution.close_abandoned_generators()
     if key not in values:
         values[key] = create()
     value: T = values[key]
