@@ -200,7 +200,9 @@ async def test_each_call_counts_once_and_reaches_its_own_agent(name, seed, serve
     assert len(set(used)) == len(used)
     assert sorted(till.notes) == sorted(each for each in used if each.startswith("note"))
     assert sorted(map(int, re.findall(r"from (\d+)", " ".join(answers)))) == [*range(till.spent)]
-    assert sorted(used) == sorted(ended)
+    # A failed group interrupts its other tools, possibly after their effects and before their frameworks return.
+    may_repeat = retries and re.search("'group'|'map'", str(program))
+    assert set(used) <= set(ended) if may_repeat else sorted(used) == sorted(ended)
 
 
 @pytest.mark.parametrize("name", SHOPS)
