@@ -178,7 +178,8 @@ async def test_each_call_counts_once_and_reaches_its_own_agent(name, seed, serve
                 assert facts["status"] != "paused", facts["reason"]
                 if facts["status"] == "failed":
                     assert "400" in str(facts["failure"]), facts["failure"]
-                    assert (retries := retries + 1) < 6
+                    retries += 1
+                    assert retries < 6
                     await run.retry()
                 elif disturbances and started and dice.random() < 0.3:
                     if disturbances.pop() == "failure":
