@@ -1,10 +1,10 @@
 """The identities and the private members of the objects in a context."""
 
 import asyncio
-import collections
 import dataclasses
 import datetime
 import sys
+import zoneinfo
 
 import pytest
 from pydantic import BaseModel, PrivateAttr
@@ -26,7 +26,6 @@ class Order:
 class Desk:
     orders: list[Order]
     current: Order
-    recent: collections.deque[int] = dataclasses.field(default_factory=lambda: collections.deque(maxlen=2))
 
 
 class Account(BaseModel):
@@ -74,9 +73,9 @@ async def test_an_equal_copy_stays_apart_from_its_original():
     assert await counts_after(draft) == [1]
 
 
-async def test_a_lost_bound_of_a_deque_is_reported(caplog):
-    await counts_after(lambda desk: desk.recent.append(1))
-    assert "maxlen" in caplog.text
+async def test_a_lost_time_zone_is_reported(caplog):
+    await counts_after(lambda desk: setattr(desk, "due", datetime.datetime.now(zoneinfo.ZoneInfo("Europe/Rome"))))
+    assert "time zone" in caplog.text
     caplog.clear()
 
 

@@ -395,7 +395,7 @@ async def test_a_turn_does_not_erase_one_that_has_ended_since_it_read_the_transc
         await turn(0)
         await asyncio.gather(turn(1), turn(2))
 
-    with pytest.raises(flotilla.RunFailed, match="since this task read it"):
+    with pytest.raises(flotilla.RunFailed, match="since it was read"):
         await result_of(ask)
 
 

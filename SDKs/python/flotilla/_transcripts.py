@@ -14,13 +14,23 @@ from ._execution import required
 from ._typing import JSON, TypeForm, Value
 
 _last_reads = weakref.WeakKeyDictionary[object, dict[str, int]]()
+#: Those of all tasks of each execution, in the order of their latest reads.
+_readers = weakref.WeakKeyDictionary[object, list[dict[str, int]]]()
 #: Those of the running task and of the tasks that it works for.
-_inherited_reads: ContextVar[tuple[dict[str, int], ...]] = ContextVar("flotilla.last_reads", default=())
+inherited_reads: ContextVar[tuple[dict[str, int], ...]] = ContextVar("flotilla.last_reads", default=())
 
 
 def last_reads() -> dict[str, int]:
     """Returns a hash of each transcript that the running task has read, and has not changed since."""
     return _last_reads.setdefault(task, {}) if (task := asyncio.current_task()) else {}
+
+
+def take_open_read(name: str) -> int | None:
+    """Returns the hash of the running task's read. A task without one continues the work of the latest reader."""
+    for reads in (last_reads(), *reversed(_readers.get(required("a transcript"), ()))):
+        if name in reads:
+            return reads.pop(name)
+    return None
 
 
 class Transcript(Generic[Value]):
@@ -58,8 +68,9 @@ class Transcript(Generic[Value]):
         )
         execution.compare("transcript", self.name, payload, items)
         (reads := last_reads())[self.name] = hash(bytes(sent))
-        if not any(each is reads for each in _inherited_reads.get()):
-            _inherited_reads.set((*_inherited_reads.get(), reads))
+        _readers[execution] = [*(each for each in _readers.get(execution, ()) if each and each is not reads), reads]
+        if not any(each is reads for each in inherited_reads.get()):
+            inherited_reads.set((*inherited_reads.get(), reads))
         return _field_sets.restored(items, sent)
 
     async def clear(self) -> None:
@@ -67,7 +78,9 @@ class Transcript(Generic[Value]):
         await self._call("clear")
 
     async def _call(self, action: str, payload: bytes = b"") -> bytes:
-        for reads in _inherited_reads.get() if action != "read" else ():
-            reads.pop(self.name, None)
+        # A task with a read of its own does not work for those around it.
+        for reads in reversed(inherited_reads.get()) if action != "read" else ():
+            if reads.pop(self.name, None) is not None:
+                break
         # A cancellation between `clear` and `append` would lose the items.
         return await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)

@@ -276,7 +276,7 @@ class _Model(Model):
     async def get_response(self, *args: Any, **kwargs: Any) -> ModelResponse:
         if not in_workflow():
             return await self._inner.get_response(*args, **kwargs)
-        for each in kwargs["tools"] if "tools" in kwargs else args[3]:
+        for each in (tools := kwargs["tools"] if "tools" in kwargs else args[3]):
             _check_tool(each)
 
         async def request() -> dict[str, Any]:
@@ -298,6 +298,8 @@ class _Model(Model):
         answers = [each.get("content") for each in items if each.get("role") == "assistant"]
         prompts = [each.get("content") for each in items if each.get("role") in ("system", "developer")]
         prompt = [self.model, args[0] if args else kwargs.get("system_instructions"), prompts, answers[-1:]]
+        schema = kwargs["output_schema"] if "output_schema" in kwargs else args[4]
+        prompt += [[each.name for each in tools], schema and schema.name()]
         asker, context = _first_agent.get()
         recorded = await request_model(
             request, self._options, asker, _identity(items), answered, _calls_in, prompt, context

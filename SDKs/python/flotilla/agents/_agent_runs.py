@@ -19,6 +19,7 @@ from .._calls import Call
 from .._continuation import is_shielded
 from .._error_classes import causes
 from .._execution import required
+from .._transcripts import inherited_reads
 from ..errors import FlotillaError, OutcomeUnknown, ResultTooLarge, RunCancelled, Unencodable, WrongState
 
 #: After these errors, a call may have had an effect that the history lacks.
@@ -57,6 +58,8 @@ class _Tool:
     def __init__(self, name: str, key: object, body: Callable[[], Awaitable[Any]]) -> None:
         async def run() -> Any:
             _enclosing_tools.set((*_enclosing_tools.get(), self))
+            # What a tool appends to a transcript is not among its agent's messages.
+            inherited_reads.set(())
             with noting():
                 return await body()
 

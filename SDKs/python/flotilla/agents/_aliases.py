@@ -84,6 +84,10 @@ class Aliases:
         """Returns the container that was at a path."""
         return self._objects.get(path)
 
+    def identities(self) -> set[int]:
+        """Returns the IDs of the containers."""
+        return set(map(id, self._objects.values()))
+
     def holds(self, path: str, value: object) -> bool:
         """Whether a value is the container that was at a path."""
         return value is not None and self.at(path) is value

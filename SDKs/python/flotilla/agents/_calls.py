@@ -23,7 +23,7 @@ from ._context_locks import await_writers, lock_holders, lock_of
 from ._decisions import decisions
 from ._equal_requests import check_captures, place_of
 from ._errors import CallFailed, original, restore
-from ._events import ToolCall, ToolResult, events, has_large_number, well_formed
+from ._events import ToolCall, ToolResult, events, has_large_number, well_formed, without_iterators
 from ._replay import digest, settled
 from ._retries import retry_after
 
@@ -237,7 +237,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
 
 
 def _text(value: object) -> str:
-    if isinstance(value := well_formed(value), str):
+    if isinstance(value := well_formed(without_iterators(value)), str):
         return value
     return to_json(value, bytes_mode="base64", fallback=lambda each: type(each).__name__).decode()
 

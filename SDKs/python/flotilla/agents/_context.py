@@ -6,6 +6,7 @@ Each attempt gets a copy. Only recorded changes reach the workflow's object, so 
 import collections
 import contextlib
 import copy
+import functools
 import inspect
 import typing
 from collections.abc import Callable, Iterator
@@ -23,8 +24,9 @@ from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, containers_of, copied, parts_of
 from ._merges import MISSING, Merge, conflict
+from ._ownership import global_members, own_locks, stand_in
 from ._replay import local
-from ._untyped import from_classes, with_classes
+from ._untyped import behaves_alike, from_classes, with_classes
 
 #: In a tool's step: the context to give to the tool.
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
@@ -115,12 +117,12 @@ def _is_client(context: object) -> bool:
     return "__del__" in members or bool(can_close and parts_of(context) is None)
 
 
-def _copy(context: Any, names: list[str]) -> Any:
+def _copy(context: Any, names: list[str], has_others: bool = False) -> Any:
     """Copies a context and the named members. A context that is itself a client is shared."""
     members = public_members(context)
     if isinstance(context, list | set):
         return copied(context, {}) if names else context
-    if _is_client(context) or not (names or isinstance(context, dict)):
+    if _is_client(context) or not (names or has_others or isinstance(context, dict)):
         return context
     try:
         own = copy.copy(context)
@@ -148,16 +150,16 @@ def _decoded(context: object, name: str, plain: Any) -> Any:
     return convert(decode, plain)
 
 
-def _is_same(back: object, value: object) -> bool:
+def _is_same(back: object, value: object, kept: set[int]) -> bool:
     """An enum may equal its plain value."""
     enums = [sum(isinstance(part, Enum) for _, part in walk(each)) for each in (back, value)]
-    return back == value and enums[0] >= enums[1]
+    return behaves_alike(value, back, kept) and enums[0] >= enums[1]
 
 
 def _warn_of_losses(name: str, value: object, back: object) -> None:
     returned = dict(walk(back))
     for path, part in walk(value):
-        # A merge fills the workflow's own `defaultdict`.
+        # `behaves_alike` has checked the dicts.
         if not isinstance(part, dict) and (loss := lost_behaviour(part, returned.get(path, part))):
             warn(f"{name} of an agent's context comes back changed: {loss}")
 
@@ -166,11 +168,18 @@ class Changes:
     """One call's view of the public members of a context that have JSON. Others, such as clients, are shared."""
 
     def __init__(self, context: Any) -> None:
-        self._context, self._names = context, list(encoded_members(public_members(context)))
-        self._base, self._aliases = _copy(context, self._names), self._aliases_of(context)
+        self._globals, self._locks = global_members(public_members(context)), own_locks(all_members(context))
+        self._context, self._names = context, list(self._encoded(public_members(context)))
+        self._base, self._aliases = self._copy(context), self._aliases_of(context)
         # The entry keeps the context alive, so that its ID stays unique.
         self._versions = local(("context", id(context)), lambda: (context, collections.Counter[str]()))[1]
         self._base_versions = self._versions.copy()
+
+    def _encoded(self, members: dict[Any, Any]) -> dict[str, bytes]:
+        return encoded_members({k: v for k, v in members.items() if self._globals.get(k, MISSING) is not v})
+
+    def _copy(self, context: Any) -> Any:
+        return _copy(context, self._names, bool(self._globals or self._locks))
 
     def _aliases_of(self, context: object) -> Aliases:
         members = public_members(context)
@@ -178,9 +187,11 @@ class Changes:
 
     def begin(self) -> Callable[[], dict[str, Any]]:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
-        own_context.set(own := _copy(self._base, self._names))
+        own_context.set(own := self._copy(self._base))
+        for name, lock in self._locks.items() if own is not self._context else ():
+            _assign(own, name, stand_in(lock))
         given, aliases = public_members(own), self._aliases_of(own)
-        before, nested_before = encoded_members(given), aliases.unrecorded_members()
+        before, nested_before = self._encoded(given), aliases.unrecorded_members()
         attributes = all_members(own) | nested_before
         shared, were_set = _shared_data(own, self._names, nested_before), set(_set_fields(own))
 
@@ -189,12 +200,18 @@ class Changes:
                 change: dict[str, Any] = {"version": self._base_versions[name]}
                 if value is MISSING:
                     return change
+                # A merge fills the workflow's own containers, so their classes need no record.
+                kept = aliases.identities()
                 with contextlib.suppress(ValueError, TypeError):
-                    if encoded is not None and _is_same(back := _decoded(own, name, plain := parse(encoded)), value):
+                    if encoded is not None and _is_same(
+                        back := _decoded(own, name, plain := parse(encoded)), value, kept
+                    ):
                         _warn_of_losses(name, value, back)
                         return change | {"value": plain, "moves": moves}
                 with contextlib.suppress(ValueError, TypeError):
-                    if encoded is not None and (back := from_classes(plain := with_classes(value))) == value:
+                    if encoded is not None and behaves_alike(
+                        value, back := from_classes(plain := with_classes(value, kept)), kept
+                    ):
                         _warn_of_losses(name, value, back)
                         return change | {"withClasses": plain, "moves": moves}
             remedy = "use values that come back equal from JSON, with classes of a module"
@@ -204,7 +221,7 @@ class Changes:
             )
 
         def recorded() -> dict[str, Any]:
-            after, nested = encoded_members(members := public_members(own)), aliases.unrecorded_members()
+            after, nested = self._encoded(members := public_members(own)), aliases.unrecorded_members()
             private = (all_members(own) | nested).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.
             for name in encoded_members({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
@@ -227,6 +244,8 @@ class Changes:
             for name in given | members:
                 value = members.get(name, MISSING)
                 is_shared = name not in after and own is not self._context
+                if is_shared and isinstance(getattr(type(own), str(name), None), functools.cached_property):
+                    continue
                 if (is_shared and given.get(name) is not members.get(name)) or before.get(name) != after.get(name):
                     changes[name] = describe(name, value, after.get(name), moves.get(name))
                 elif moves.get(name) or (name in after and name in _set_fields(own) - were_set):

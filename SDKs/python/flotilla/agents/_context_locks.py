@@ -9,9 +9,11 @@ from pydantic import BaseModel
 from .._execution import required
 from ._aliases import containers_of
 from ._context import all_members, public_members
+from ._ownership import Lock, own_locks
 from ._replay import local
 
-Access = Literal["reads", "appends", "writes"] | None
+#: "locks" stands for a tool that takes a lock which the workflow has created.
+Access = Literal["reads", "appends", "writes", "locks"] | None
 
 #: The inline tools around the running code that hold a context's lock. Their delegates do not wait for them.
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
@@ -32,13 +34,22 @@ class ContextLock:
         self._queue, self._objects = queue, {id(each): each for each in objects}
         self._holders, self._turn = lock_holders.get(), required("a tool").create_future()
         self._call = call
+        #: The workflow's locks whose stand-ins the call's step takes. The turn starts only while they are free.
+        self.needed: list[Lock] = []
+        #: Whether the turn holds them.
+        self.acquires = False
+        self._held: list[Lock] = []
 
     def _excludes(self, other: "ContextLock") -> bool:
         may_overlap = None not in (self._call, other._call) and self._call != other._call
         return not (may_overlap or self._objects.keys().isdisjoint(other._objects.keys()))
 
     def locked(self) -> bool:
-        """Whether the call has to wait. A delegate passes the waiting calls of others, which may wait for its tool."""
+        """Whether the call has to wait."""
+        return any(each.locked() for each in self.needed) or self._is_blocked()
+
+    def _is_blocked(self) -> bool:
+        """A delegate passes the waiting calls of others, which may wait for its tool."""
         is_earlier = True
         for each in self._queue:
             is_earlier = is_earlier and each is not self
@@ -48,21 +59,33 @@ class ContextLock:
         return False
 
     async def __aenter__(self) -> None:
-        self._queue.append(self)
-        self._try()
-        try:
-            await self._turn
-        except BaseException:
+        while True:
+            self._queue.append(self)
+            self._try()
+            try:
+                await self._turn
+                if not (busy := [each for each in self.needed if each.locked()]):
+                    for each in self.needed if self.acquires else ():
+                        await each.acquire()
+                        self._held.append(each)
+                    return
+            except BaseException:
+                await self.__aexit__()
+                raise
+            # The holder may run an agent, whose tools need turns.
             await self.__aexit__()
-            raise
+            async with busy[0]:
+                self._turn = required("a tool").create_future()
 
     async def __aexit__(self, *_: object) -> None:
+        while self._held:
+            self._held.pop().release()
         self._queue.remove(self)
         for each in self._queue:
             each._try()
 
     def _try(self) -> None:
-        if not self._turn.done() and not self.locked():
+        if not self._turn.done() and not self._is_blocked():
             self._turn.set_result(None)
 
 
@@ -99,7 +122,10 @@ def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None
     if context is None or (call is None and not has_lock):
         return None
     if has_lock or access.get() == "writes":
-        return _writers_lock(context, use)
+        turn = _writers_lock(context, use)
+        if access.get() == "locks":
+            turn.needed, turn.acquires = list(dict.fromkeys(own_locks(all_members(context)).values())), use == "step"
+        return turn
     if access.get() == "appends":
         return _writers_lock(context, use, (id(context), call))
     return ContextLock(_queue(use, call), [context])

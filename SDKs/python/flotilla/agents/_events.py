@@ -3,11 +3,13 @@
 import asyncio
 import contextlib
 import math
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
+from .._differences import walk
 from .._records import Stream
+from ._aliases import parts_of
 
 _BATCH_SECONDS = 0.1
 _BATCH_MAX = 8_000
@@ -84,6 +86,16 @@ def well_formed(plain: Any) -> Any:
     if isinstance(plain, dict):
         return {well_formed(key): well_formed(item) for key, item in plain.items()}
     return [*map(well_formed, plain)] if isinstance(plain, list) else plain
+
+
+def without_iterators(value: object) -> object:
+    """Names each iterator or file in a value, which its conversion to JSON would use up."""
+    if isinstance(value, Iterator):
+        return type(value).__name__
+    if (parts := parts_of(value)) and any(isinstance(part, Iterator) for _, part in walk(value)):
+        parts = {key: without_iterators(item) for key, item in parts.items()}
+        return list(parts.values()) if isinstance(value, list | tuple) else parts
+    return value
 
 
 def has_large_number(plain: object) -> bool:

@@ -4,7 +4,7 @@ import json
 from typing import Any, TypeVar
 
 from .._execution import required
-from .._transcripts import Transcript, last_reads
+from .._transcripts import Transcript, last_reads, take_open_read
 from ..errors import WrongState
 from ._events import has_large_number
 
@@ -23,13 +23,13 @@ def _recordable(plain: Any) -> Any:
 async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
     """Sets a transcript's items. It only appends, unless earlier items have changed."""
     required("a transcript")
-    seen = last_reads().get(transcript.name)
+    seen = take_open_read(transcript.name)
     before = await transcript.read()
     if (kept := items[: len(before)]) != before and _recordable(kept) != before:
         if seen not in (None, last_reads().get(transcript.name)):
             raise WrongState(
-                f"transcript '{transcript.name}' has changed since this task read it, and an update would erase that; "
-                "hold an asyncio.Lock from the read to the update"
+                f"transcript '{transcript.name}' has changed since it was read, and an update would erase that; "
+                "hold an asyncio.Lock from the read to the update, and do not append in between"
             )
         await transcript._replace(_recordable(items))
     else:

@@ -32,7 +32,7 @@ from ._calls import (
 )
 from ._connections import guard_connections
 from ._context import encoded_members, own_context, unchangeable
-from ._events import ApprovalAnswer, ToolCall
+from ._events import ApprovalAnswer, ToolCall, without_iterators
 from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
 from ._langgraph_nodes import once
@@ -136,7 +136,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             return await execute(tool_input)
         config = ensure_config(kwargs.get("config"))
         shown = self._filter_injected_args(tool_input) if isinstance(tool_input, dict) else tool_input
-        call = ToolCall(kwargs.get("tool_call_id") or "", self.name, to_jsonable_python(shown, fallback=class_name))
+        shown = to_jsonable_python(without_iterators(shown), bytes_mode="base64", fallback=class_name)
+        call = ToolCall(kwargs.get("tool_call_id") or "", self.name, shown)
         node = node_of(config)
         injected = _injected(tool_input, call)
         # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.

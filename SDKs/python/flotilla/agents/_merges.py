@@ -34,8 +34,8 @@ class Merge:
             return lambda: self.aliases.restore(path, new, self.moves)
         if new == base:
             return lambda: current
-        if base is MISSING and has_default and type(new) in (list, dict, set) and isinstance(current, type(new)):
-            base = type(new)()
+        if base is MISSING and has_default and isinstance(new, list | dict | set) and isinstance(current, type(new)):
+            base = {} if isinstance(new, dict) else type(new)()
         elif base is MISSING or parts_of(new) is None or path in self.moves or not self.aliases.holds(path, current):
             # Even equal values conflict, because a flag may have guarded an effect that both calls have had.
             conflict(path)

@@ -183,8 +183,9 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         if isinstance(operation_id, durable.ToolsetCallToolId):
             return await self._call_tool(cache_key[0], cache_key[2], body, config)
         if isinstance(operation_id, durable.ModelRequestId):
-            agent, (model, history, *_, ctx) = name.partition("__model.")[0], cache_key
+            agent, (model, history, _, offered, ctx) = name.partition("__model.")[0], cache_key
             request, prompt = functools.partial(detached, body), [model, _prompt_of(history)]
+            prompt += [offered.output_tools, offered.output_object, [each.name for each in offered.function_tools]]
             try:
                 return await request_model(
                     request, config, agent, identity_of(history), _answered(history), _calls_in, prompt, ctx.deps

@@ -67,7 +67,8 @@ def _restored(function: object, outcome: dict[str, Any]) -> Any:
 
 def _recorded(function: object, result: object) -> dict[str, Any]:
     # Only the annotation has the arguments of a generic class.
-    for key, as_json in (("result", with_classes), ("annotated", lambda each: parse(encode(each)))):
+    forms: dict[str, Callable[[object], Any]] = {"result": with_classes, "annotated": lambda each: parse(encode(each))}
+    for key, as_json in forms.items():
         with contextlib.suppress(ValueError, TypeError, NameError, Unencodable):
             if first_difference(result, _restored(function, outcome := {key: as_json(result)}), key) is None:
                 return outcome

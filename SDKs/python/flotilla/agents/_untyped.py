@@ -1,42 +1,130 @@
 """Records a value with the names of its classes, if it has no annotation to decode it."""
 
+import collections
 import contextlib
+import dataclasses
 import functools
 import importlib
+from collections.abc import Collection
 from typing import Any
 
+from pydantic import BaseModel
+
 from .._decoding import convert, decoder, parse
+from .._differences import walk
 from .._encoding import encode
 from .._guard import allow_io
 
 _SEQUENCES: dict[str, Any] = {"list": list, "tuple": tuple, "set": set}
+_MAPPINGS = (collections.Counter, collections.OrderedDict, collections.defaultdict)
 
 
-def with_classes(value: object) -> Any:
-    """Returns JSON for `from_classes`."""
+def _name_of(declared: Any) -> str:
+    return f"{declared.__module__}:{declared.__qualname__}"
+
+
+def _named(name: str) -> Any:
+    module, _, path = name.partition(":")
+    # Only the tool may have imported the module, and a replay does not run it.
+    with contextlib.suppress(ImportError, AttributeError), allow_io():
+        return functools.reduce(getattr, path.split("."), importlib.import_module(module))
+    return None
+
+
+def behaves_alike(value: object, back: object, kept: Collection[int] = ()) -> bool:
+    """Whether a restored value is equal, and its containers act in the same way. `kept` has IDs that do not count."""
+
+    def traits(part: object) -> object:
+        factory = getattr(part, "default_factory", None)
+        return type(part), getattr(part, "maxlen", None), factory if isinstance(factory, type) else bool(factory)
+
+    special = [each for each in walk(value) if isinstance(each[1], (*_MAPPINGS, collections.deque))]
+    returned = dict(walk(back)) if special else {}
+    return back == value and all(
+        id(part) in kept or traits(part) == traits(returned.get(path, part)) for path, part in special
+    )
+
+
+def _factory(factory: Any) -> Any:
+    """A lambda has no name, so its product stands for it."""
+    with contextlib.suppress(AttributeError):
+        if _named(name := _name_of(factory)) is factory:
+            return {"name": name}
+    with contextlib.suppress(RecursionError):
+        if (product := factory()) == factory():
+            return {"product": with_classes(product)}
+    raise TypeError("the factory of a defaultdict must be a class or a function of a module")
+
+
+def _fields_of(value: Any) -> dict[str, Any] | None:
+    if dataclasses.is_dataclass(value):
+        return {each.name: getattr(value, each.name) for each in dataclasses.fields(value)}
+    # A hidden field may hold a secret.
+    is_plain = isinstance(value, BaseModel) and vars(value).keys() == parse(encode(value)).keys()
+    return dict(vars(value)) if is_plain else None
+
+
+def with_classes(value: Any, kept: Collection[int] = ()) -> Any:
+    """Returns JSON for `from_classes`. The dicts whose IDs are `kept` become plain ones."""
     if value is None or (kind := type(value)) in (str, int, float, bool):
         return value
     if isinstance(value, dict):
-        return {"dict": [[with_classes(key), with_classes(item)] for key, item in value.items()]}
-    if isinstance(value, list | tuple | set) and kind in _SEQUENCES.values():
-        return {kind.__name__: [*map(with_classes, value)]}
-    return {"class": f"{kind.__module__}:{kind.__qualname__}", "value": parse(encode(value))}
+        plain: dict[str, Any] = {"dict": [[with_classes(key), with_classes(item, kept)] for key, item in value.items()]}
+        if isinstance(value, _MAPPINGS) and id(value) not in kept:
+            factory = getattr(value, "default_factory", None)
+            plain |= {"class": _name_of(kind)} | ({"factory": _factory(factory)} if factory else {})
+        return plain
+    if kind in _SEQUENCES.values():
+        return {kind.__name__: [with_classes(each, kept) for each in value]}
+    if kind is collections.deque:
+        return {"deque": [*map(with_classes, value)], "maxlen": value.maxlen}
+    plain = {"class": _name_of(kind), "value": parse(encode(value))}
+    with contextlib.suppress(ValueError, TypeError, AttributeError):
+        if (fields := _fields_of(value)) is not None and not _restores(plain, value, kept):
+            return {"class": plain["class"], "fields": {key: with_classes(item, kept) for key, item in fields.items()}}
+    return plain
+
+
+def _restores(plain: Any, value: object, kept: Collection[int]) -> bool:
+    try:
+        return behaves_alike(value, from_classes(plain), kept)
+    except (ValueError, TypeError):
+        return False
+
+
+def _assembled(kind: Any, fields: dict[str, Any]) -> Any:
+    """Builds an object without validating its fields again."""
+    if set(fields) != set(
+        kind.model_fields if issubclass(kind, BaseModel) else (each.name for each in dataclasses.fields(kind))
+    ):
+        raise TypeError(f"a tool has left a value of the class {_name_of(kind)} with other fields")
+    if issubclass(kind, BaseModel):
+        return kind.model_construct(**fields)
+    value = object.__new__(kind)
+    for name, item in fields.items():
+        object.__setattr__(value, name, item)
+    return value
 
 
 def from_classes(plain: Any) -> Any:
     """Returns the value. Raises `ValueError` or `TypeError` if a class is missing, or does not fit."""
     if not isinstance(plain, dict):
         return plain
-    if "dict" in plain:
-        return {from_classes(key): from_classes(item) for key, item in plain["dict"]}
-    if "class" not in plain:
-        ((name, items),) = plain.items()
-        return _SEQUENCES[name](map(from_classes, items))
-    module, _, path = plain["class"].partition(":")
-    kind: object = None
-    # Only the tool may have imported the module, and a replay does not run it.
-    with contextlib.suppress(ImportError, AttributeError), allow_io():
-        kind = functools.reduce(getattr, path.split("."), importlib.import_module(module))
+    kind: Any = _named(plain["class"]) if "class" in plain else dict
     if not isinstance(kind, type):
         raise TypeError(f"a tool has left a value of the class {plain['class']}, which this code lacks")
-    return convert(decoder(kind), plain["value"])
+    if "dict" in plain:
+        mapping = kind()
+        if factory := plain.get("factory"):
+            product = functools.partial(from_classes, factory.get("product"))
+            mapping.default_factory = _named(factory["name"]) if "name" in factory else product
+        mapping.update({from_classes(key): from_classes(item) for key, item in plain["dict"]})
+        return mapping
+    if "deque" in plain:
+        return collections.deque(map(from_classes, plain["deque"]), plain["maxlen"])
+    if "fields" in plain:
+        return _assembled(kind, {name: from_classes(item) for name, item in plain["fields"].items()})
+    if "class" in plain:
+        return convert(decoder(kind), plain["value"])
+    ((name, items),) = plain.items()
+    return _SEQUENCES[name](map(from_classes, items))

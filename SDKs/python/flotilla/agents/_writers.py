@@ -17,8 +17,9 @@ from typing import Any
 
 from .._steps import Step
 from ._aliases import containers_of, parts_of
-from ._context import encoded_members, public_members
+from ._context import all_members, encoded_members, public_members
 from ._context_locks import Access
+from ._ownership import own_locks
 
 #: The attributes under which the frameworks pass a context.
 _HOLDERS = frozenset({"deps", "context"})
@@ -284,6 +285,8 @@ def access_of(function: object, context: object) -> Access:
     except Exception:
         # The file may have changed since its import, and a callee may be any proxy.
         search.is_blind = True
+    if search.used & own_locks(all_members(context)).keys():
+        return "locks"
     has_deque = any(isinstance(each, collections.deque) for each in members.values())
     if (
         search.writes

@@ -1,0 +1,161 @@
+"""Members of a context that JSON or a copy does not cover: special containers, locks and global objects."""
+
+import asyncio
+import collections
+import dataclasses
+import functools
+from typing import Any
+
+import agents
+import pydantic
+import pytest
+from pydantic_ai import ModelMessage, RunContext
+
+import flotilla
+import test_openai_agents as runners
+import test_pydantic_ai as typed
+from flotilla import openai_agents
+from shops import SHOPS, echo, result_of
+from test_context import Basket, asker
+
+pytestmark = pytest.mark.flotilla
+
+CACHE: dict[str, int] = {}
+LIMIT = asyncio.Semaphore(3)
+
+
+class Report(pydantic.BaseModel):
+    totals: Any = None
+
+
+def tree() -> Any:
+    return collections.defaultdict(tree)
+
+
+@pytest.mark.parametrize(
+    ("create", "use"),
+    [
+        (collections.Counter, lambda held: held.update({"a": 2}) or held["a"] == 4),
+        (lambda: collections.defaultdict(list), lambda held: held[str(len(held))] == [] and len(held) == 2),
+        (lambda: collections.defaultdict(lambda: collections.Counter()), lambda held: held[len(held)]["a"] == 0),
+        (tree, lambda held: held[len(held)]["b"]["c"] == {}),
+        (collections.OrderedDict, lambda held: held.update(a=1) or held.move_to_end("a") is None),
+        (lambda: collections.deque(maxlen=1), lambda held: held.append(1) or len(held) == 1),
+        (lambda: Report(totals=collections.Counter()), lambda held: held.totals["a"] == 0),
+    ],
+)
+async def test_a_container_that_a_tool_creates_keeps_its_behaviour(create: Any, use: Any) -> None:
+    async def act(basket: Basket, number: int) -> None:
+        basket.client = create()
+        use(basket.client)
+
+    async def shop(_: str) -> bool:
+        await ask(basket := Basket())
+        return use(basket.client)
+
+    ask = asker("openai-agents", act, 1)
+    assert await result_of(shop)
+
+
+async def test_the_items_of_a_defaultdict_keep_their_class_under_a_plain_annotation() -> None:
+    @dataclasses.dataclass
+    class Sales:
+        sold: dict[str, dict[str, int]]
+
+    async def act(sales: Sales, number: int) -> None:
+        sales.sold["ann"].update({"tea": 5})
+
+    async def shop(_: str) -> int:
+        await ask(sales := Sales(collections.defaultdict(lambda: collections.Counter())))
+        return sales.sold["ann"]["tea"]
+
+    ask = asker("pydantic-ai", act, 2)
+    assert await result_of(shop) == 10
+
+
+async def test_a_tool_may_keep_the_messages_of_its_delegate() -> None:
+    @dataclasses.dataclass
+    class Memory:
+        history: list[ModelMessage]
+
+    async def consult(ctx: RunContext[Any]) -> int:
+        ctx.deps.history = (await delegate.run("hello", message_history=ctx.deps.history)).all_messages()
+        return len(ctx.deps.history)
+
+    agent, delegate = typed.shop(tools=[consult]), typed.shop()
+    assert await result_of(lambda _: typed.output(agent, deps=Memory([]))("consult;consult")) == "Done: 2, 4"
+
+
+async def test_a_hook_and_a_tool_take_turns_at_the_lock_of_their_context() -> None:
+    class Hooks(agents.RunHooks):
+        async def on_llm_end(self, ctx, *_):
+            async with ctx.context.client:
+                ctx.context.count = await echo(ctx.context.count + 1)
+
+    async def add(ctx: agents.RunContextWrapper[Any]) -> None:
+        async with ctx.context.client:
+            ctx.context.count += 10
+
+    async def shop(_: str) -> int:
+        basket = Basket(client=asyncio.Lock())
+        await asyncio.gather(*(runners.output(agent, context=basket, hooks=Hooks())("add") for _ in range(3)))
+        return basket.count
+
+    agent = runners.shop(tools=[openai_agents.tool(add)])
+    assert await result_of(shop) == 36
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_the_holder_of_a_lock_may_run_an_agent_while_another_tool_waits_for_it(name: str) -> None:
+    async def locks(basket: Basket, number: int) -> None:
+        async with basket.client:
+            basket.items.append("second")
+
+    async def adds(basket: Basket, number: int) -> None:
+        basket.items.append("first")
+
+    async def shop(_: str) -> list[str]:
+        basket = Basket(client=asyncio.Lock())
+        async with basket.client:
+            waiting = asyncio.ensure_future(second(basket))
+            await flotilla.sleep(60)
+            await first(basket)
+        await waiting
+        return basket.items
+
+    first, second = asker(name, adds, 1), asker(name, locks, 1)
+    assert await result_of(shop) == ["first", "second"]
+
+
+async def test_a_global_member_is_shared_and_no_replay_rewinds_it(caplog: pytest.LogCaptureFixture) -> None:
+    async def act(basket: Basket, number: int) -> None:
+        basket.groups["a"] = int(basket.client is LIMIT)
+
+    async def shop(_: str) -> None:
+        await ask(Basket(groups=CACHE, client=LIMIT))
+        seen.append(dict(CACHE))
+        CACHE["another run's"] = 2
+
+    ask, seen = asker("openai-agents", act, 1), []
+    try:
+        await result_of(shop)
+    finally:
+        CACHE.clear()
+    assert seen[-1] == {"a": 1, "another run's": 2}
+    assert "a replay will lack that" in caplog.text
+    caplog.clear()
+
+
+async def test_a_tool_may_use_a_client_in_a_cached_property() -> None:
+    class Services(Basket):
+        api = functools.cached_property(lambda self: object())
+
+    async def act(services: Services, number: int) -> None:
+        services.count += services.api is not None
+
+    async def shop(_: str) -> int:
+        await ask(services := Services())
+        return services.count
+
+    ask = asker("openai-agents", act, 1)
+    assert await result_of(shop) == 1

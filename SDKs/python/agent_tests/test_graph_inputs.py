@@ -1,0 +1,90 @@
+"""What tells a graph's calls apart, and what they must leave intact."""
+
+import asyncio
+import io
+from typing import Any
+
+import pydantic
+import pytest
+from langchain.agents import create_agent
+
+import flotilla
+from flotilla.agents import ApprovalRequest, approval, update_transcript
+from flotilla.langgraph import tool
+from shops import events_of, reason_for_pause, result_of
+from test_langgraph import chat, output
+
+pytestmark = pytest.mark.flotilla
+
+history = flotilla.Transcript("history", str)
+
+
+class Urgent(pydantic.BaseModel):
+    order: str
+
+
+class Spam(Urgent):
+    pass
+
+
+async def test_requests_that_differ_only_in_their_schema_do_not_swap_their_answers():
+    @flotilla.workflow
+    async def triage() -> None:
+        for schema in schemas:
+            await chat().with_structured_output(schema).ainvoke("hello")
+        await approval("end")
+
+    schemas = [Urgent, Spam]
+    async with asyncio.timeout(10), flotilla.Node([triage], memory=True) as node:
+        await events_of(run := await node.start(triage), ApprovalRequest, 1)
+        await run.pause()
+        schemas.reverse()
+        await run.resume()
+        assert "has taken the answer" in await reason_for_pause(run)
+
+
+async def test_a_direct_call_gets_iterators_files_and_bytes_intact():
+    @tool
+    async def send(to: list[str], files: list[Any], data: bytes) -> str:
+        """Sends."""
+        return f"{to} {files[0].read()} {len(data)}"
+
+    async def ask(_: str) -> str:
+        return await send.ainvoke({"to": map(str.upper, "ab"), "files": [io.BytesIO(b"x")], "data": b"\x89PNG"})
+
+    assert await result_of(ask) == "['A', 'B'] b'x' 4"
+
+
+@pytest.mark.parametrize("overlaps", [True, False])
+async def test_a_transcript_may_be_read_and_updated_in_different_nodes(overlaps):
+    async def turn(text: str, meanwhile: Any = None) -> None:
+        items = await asyncio.create_task(history.read())
+        if meanwhile:
+            await meanwhile
+        await asyncio.create_task(update_transcript(history, [f"summary of {len(items)}", text]))
+
+    async def ask(_: str) -> list[str]:
+        await turn("a")
+        await turn("b", turn("c") if overlaps else None)
+        return await history.read()
+
+    if overlaps:
+        with pytest.raises(flotilla.RunFailed, match="would erase"):
+            await result_of(ask)
+    else:
+        assert await result_of(ask) == ["summary of 2", "b"]
+
+
+async def test_an_update_does_not_erase_what_an_inline_tool_has_appended():
+    @tool(inline=True)
+    async def note() -> None:
+        """Notes."""
+        await history.append("note")
+
+    async def ask(_: str) -> None:
+        items = await history.read()
+        await output(create_agent(chat(), [note]))("note")
+        await update_transcript(history, [*items, "answer"])
+
+    with pytest.raises(flotilla.RunFailed, match="would erase"):
+        await result_of(ask)
