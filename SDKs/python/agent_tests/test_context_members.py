@@ -4,6 +4,7 @@ import asyncio
 import collections
 import dataclasses
 import functools
+import types
 from typing import Any
 
 import agents
@@ -26,6 +27,14 @@ LIMIT = asyncio.Semaphore(3)
 
 class Report(pydantic.BaseModel):
     totals: Any = None
+
+
+@dataclasses.dataclass
+class Stats:
+    counts: dict[str, int]
+
+    def __post_init__(self) -> None:
+        self.total = sum(self.counts.values())
 
 
 def tree() -> Any:
@@ -159,3 +168,57 @@ async def test_a_tool_may_use_a_client_in_a_cached_property() -> None:
 
     ask = asker("openai-agents", act, 1)
     assert await result_of(shop) == 1
+
+
+async def test_a_restored_object_keeps_what_its_constructor_derives() -> None:
+    async def act(basket: Basket, number: int) -> None:
+        basket.client = Stats(collections.Counter("aab"))
+
+    async def shop(_: str) -> list[int]:
+        await ask(basket := Basket())
+        return [basket.client.total, basket.client.counts["c"]]
+
+    ask = asker("openai-agents", act, 1)
+    assert await result_of(shop) == [3, 0]
+
+
+async def test_a_factory_with_state_is_refused() -> None:
+    async def act(basket: Basket, number: int) -> None:
+        basket.client = collections.defaultdict(lambda: len(basket.client))
+
+    ask = asker("openai-agents", act, 1)
+    with pytest.raises(flotilla.RunFailed, match="cannot restore"):
+        await result_of(lambda _: ask(Basket()))
+
+
+async def test_a_tool_waits_only_for_the_locks_that_it_takes() -> None:
+    async def act(context: Any, number: int) -> None:
+        async with context.lock:
+            context.count += 1
+
+    async def shop(_: str) -> int:
+        context = types.SimpleNamespace(lock=asyncio.Lock(), limit=asyncio.Semaphore(), count=0)
+        async with context.limit:
+            await ask(context)
+        return context.count
+
+    ask = asker("openai-agents", act, 1)
+    assert await result_of(shop) == 1
+
+
+async def test_the_tools_of_several_runs_may_share_a_lock_that_one_has_created() -> None:
+    async def act(basket: Basket, number: int) -> None:
+        async with basket.client:
+            entries.append("in")
+            await asyncio.sleep(0.1)
+            entries.append("out")
+
+    @flotilla.workflow
+    async def shop() -> None:
+        await ask(Basket(client=locks["all"]))
+
+    ask, locks, entries = asker("openai-agents", act, 1), collections.defaultdict(asyncio.Lock), []
+    async with asyncio.timeout(20), flotilla.Node([shop], memory=True) as node:
+        for run in [await node.start(shop) for _ in range(3)]:
+            await run.result()
+    assert entries == ["in", "out"] * 3

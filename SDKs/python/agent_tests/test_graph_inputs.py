@@ -7,9 +7,11 @@ from typing import Any
 import pydantic
 import pytest
 from langchain.agents import create_agent
+from pydantic_core import to_jsonable_python
 
 import flotilla
 from flotilla.agents import ApprovalRequest, approval, update_transcript
+from flotilla.agents._events import without_iterators
 from flotilla.langgraph import tool
 from shops import events_of, reason_for_pause, result_of
 from test_langgraph import chat, output
@@ -88,3 +90,35 @@ async def test_an_update_does_not_erase_what_an_inline_tool_has_appended():
 
     with pytest.raises(flotilla.RunFailed, match="would erase"):
         await result_of(ask)
+
+
+async def test_an_update_without_a_read_does_not_disable_the_check_of_a_reader():
+    async def reader() -> None:
+        items = await history.read()
+        await flotilla.sleep(2)
+        await update_transcript(history, [*items, "mine"])
+
+    async def writer() -> None:
+        await flotilla.sleep(1)
+        await update_transcript(history, ["other"])
+
+    with pytest.raises(flotilla.RunFailed, match="would erase"):
+        await result_of(lambda _: asyncio.gather(reader(), writer()))
+
+
+async def test_an_old_read_of_another_task_does_not_hinder_a_summary():
+    async def ask(_: str) -> list[str]:
+        await asyncio.create_task(history.read())
+        await update_transcript(history, [*await history.read(), "a"])
+        await update_transcript(history, ["summary"])
+        return await history.read()
+
+    assert await result_of(ask) == ["summary"]
+
+
+def test_a_model_with_a_file_still_hides_its_excluded_fields():
+    class Upload(pydantic.BaseModel):
+        file: Any
+        token: str = pydantic.Field(exclude=True)
+
+    assert to_jsonable_python(without_iterators([Upload(file=io.BytesIO(), token="x")])) == [{"file": "BytesIO"}]

@@ -1,8 +1,5 @@
 """Lists that survive `continue_as_new`."""
 
-import asyncio
-import weakref
-from contextvars import ContextVar
 from types import GenericAlias
 from typing import Generic
 
@@ -11,26 +8,8 @@ from . import _frames as frames
 from ._codec import Codec
 from ._encoding import options
 from ._execution import required
+from ._transcript_versions import versions_of
 from ._typing import JSON, TypeForm, Value
-
-_last_reads = weakref.WeakKeyDictionary[object, dict[str, int]]()
-#: Those of all tasks of each execution, in the order of their latest reads.
-_readers = weakref.WeakKeyDictionary[object, list[dict[str, int]]]()
-#: Those of the running task and of the tasks that it works for.
-inherited_reads: ContextVar[tuple[dict[str, int], ...]] = ContextVar("flotilla.last_reads", default=())
-
-
-def last_reads() -> dict[str, int]:
-    """Returns a hash of each transcript that the running task has read, and has not changed since."""
-    return _last_reads.setdefault(task, {}) if (task := asyncio.current_task()) else {}
-
-
-def take_open_read(name: str) -> int | None:
-    """Returns the hash of the running task's read. A task without one continues the work of the latest reader."""
-    for reads in (last_reads(), *reversed(_readers.get(required("a transcript"), ()))):
-        if name in reads:
-            return reads.pop(name)
-    return None
 
 
 class Transcript(Generic[Value]):
@@ -60,6 +39,10 @@ class Transcript(Generic[Value]):
 
     async def read(self) -> list[Value]:
         """Returns a copy of all items. The run pauses if one does not decode."""
+        versions_of(self.name).note_read()
+        return await self._read()
+
+    async def _read(self) -> list[Value]:
         execution, sent = required("a transcript"), await self._call("read")
         marked = _field_sets.unlisted(sent)
         payload = _defaults.unmarked(marked)
@@ -67,10 +50,6 @@ class Transcript(Generic[Value]):
             self._codec.decode, payload, f"transcript '{self.name}'", marked=None if marked is payload else marked
         )
         execution.compare("transcript", self.name, payload, items)
-        (reads := last_reads())[self.name] = hash(bytes(sent))
-        _readers[execution] = [*(each for each in _readers.get(execution, ()) if each and each is not reads), reads]
-        if not any(each is reads for each in inherited_reads.get()):
-            inherited_reads.set((*inherited_reads.get(), reads))
         return _field_sets.restored(items, sent)
 
     async def clear(self) -> None:
@@ -78,9 +57,7 @@ class Transcript(Generic[Value]):
         await self._call("clear")
 
     async def _call(self, action: str, payload: bytes = b"") -> bytes:
-        # A task with a read of its own does not work for those around it.
-        for reads in reversed(inherited_reads.get()) if action != "read" else ():
-            if reads.pop(self.name, None) is not None:
-                break
+        if action != "read" and (action, payload) != ("append", b"[]"):
+            versions_of(self.name).note_write()
         # A cancellation between `clear` and `append` would lose the items.
         return await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)

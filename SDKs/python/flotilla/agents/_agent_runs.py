@@ -19,7 +19,7 @@ from .._calls import Call
 from .._continuation import is_shielded
 from .._error_classes import causes
 from .._execution import required
-from .._transcripts import inherited_reads
+from .._transcript_versions import enclosing_readers
 from ..errors import FlotillaError, OutcomeUnknown, ResultTooLarge, RunCancelled, Unencodable, WrongState
 
 #: After these errors, a call may have had an effect that the history lacks.
@@ -59,7 +59,7 @@ class _Tool:
         async def run() -> Any:
             _enclosing_tools.set((*_enclosing_tools.get(), self))
             # What a tool appends to a transcript is not among its agent's messages.
-            inherited_reads.set(())
+            enclosing_readers.set(())
             with noting():
                 return await body()
 

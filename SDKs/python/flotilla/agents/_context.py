@@ -23,8 +23,8 @@ from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, containers_of, copied, parts_of
+from ._globals import global_members
 from ._merges import MISSING, Merge, conflict
-from ._ownership import global_members, own_locks, stand_in
 from ._replay import local
 from ._untyped import behaves_alike, from_classes, with_classes
 
@@ -168,7 +168,7 @@ class Changes:
     """One call's view of the public members of a context that have JSON. Others, such as clients, are shared."""
 
     def __init__(self, context: Any) -> None:
-        self._globals, self._locks = global_members(public_members(context)), own_locks(all_members(context))
+        self._globals = global_members(context, public_members(context))
         self._context, self._names = context, list(self._encoded(public_members(context)))
         self._base, self._aliases = self._copy(context), self._aliases_of(context)
         # The entry keeps the context alive, so that its ID stays unique.
@@ -179,7 +179,7 @@ class Changes:
         return encoded_members({k: v for k, v in members.items() if self._globals.get(k, MISSING) is not v})
 
     def _copy(self, context: Any) -> Any:
-        return _copy(context, self._names, bool(self._globals or self._locks))
+        return _copy(context, self._names, bool(self._globals))
 
     def _aliases_of(self, context: object) -> Aliases:
         members = public_members(context)
@@ -188,8 +188,6 @@ class Changes:
     def begin(self) -> Callable[[], dict[str, Any]]:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         own_context.set(own := self._copy(self._base))
-        for name, lock in self._locks.items() if own is not self._context else ():
-            _assign(own, name, stand_in(lock))
         given, aliases = public_members(own), self._aliases_of(own)
         before, nested_before = self._encoded(given), aliases.unrecorded_members()
         attributes = all_members(own) | nested_before

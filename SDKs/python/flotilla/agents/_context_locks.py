@@ -1,5 +1,6 @@
 """Makes the calls take turns that must see each other's changes to a context, which parallel copies would hide."""
 
+import contextlib
 from collections.abc import Collection
 from contextvars import ContextVar
 from typing import Any, Literal
@@ -9,11 +10,11 @@ from pydantic import BaseModel
 from .._execution import required
 from ._aliases import containers_of
 from ._context import all_members, public_members
-from ._ownership import Lock, own_locks
 from ._replay import local
+from ._shared_locks import Lock, is_busy, lent, released
 
-#: "locks" stands for a tool that takes a lock which the workflow has created.
-Access = Literal["reads", "appends", "writes", "locks"] | None
+#: A list has the names of the asyncio locks that a tool takes.
+Access = Literal["reads", "appends", "writes"] | list[str] | None
 
 #: The inline tools around the running code that hold a context's lock. Their delegates do not wait for them.
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
@@ -33,12 +34,9 @@ class ContextLock:
         # The objects stay alive, so that their IDs stay unique.
         self._queue, self._objects = queue, {id(each): each for each in objects}
         self._holders, self._turn = lock_holders.get(), required("a tool").create_future()
-        self._call = call
-        #: The workflow's locks whose stand-ins the call's step takes. The turn starts only while they are free.
+        self._call, self._loans = call, contextlib.ExitStack()
+        #: The locks that the call's step takes. The turn starts only while workflow code does not hold them.
         self.needed: list[Lock] = []
-        #: Whether the turn holds them.
-        self.acquires = False
-        self._held: list[Lock] = []
 
     def _excludes(self, other: "ContextLock") -> bool:
         may_overlap = None not in (self._call, other._call) and self._call != other._call
@@ -46,7 +44,7 @@ class ContextLock:
 
     def locked(self) -> bool:
         """Whether the call has to wait."""
-        return any(each.locked() for each in self.needed) or self._is_blocked()
+        return any(map(is_busy, self.needed)) or self._is_blocked()
 
     def _is_blocked(self) -> bool:
         """A delegate passes the waiting calls of others, which may wait for its tool."""
@@ -64,22 +62,19 @@ class ContextLock:
             self._try()
             try:
                 await self._turn
-                if not (busy := [each for each in self.needed if each.locked()]):
-                    for each in self.needed if self.acquires else ():
-                        await each.acquire()
-                        self._held.append(each)
-                    return
             except BaseException:
                 await self.__aexit__()
                 raise
+            if (busy := next(filter(is_busy, self.needed), None)) is None:
+                self._loans.enter_context(lent(self.needed))
+                return
             # The holder may run an agent, whose tools need turns.
             await self.__aexit__()
-            async with busy[0]:
-                self._turn = required("a tool").create_future()
+            await released(busy)
+            self._turn = required("a tool").create_future()
 
     async def __aexit__(self, *_: object) -> None:
-        while self._held:
-            self._held.pop().release()
+        self._loans.close()
         self._queue.remove(self)
         for each in self._queue:
             each._try()
@@ -123,8 +118,10 @@ def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None
         return None
     if has_lock or access.get() == "writes":
         turn = _writers_lock(context, use)
-        if access.get() == "locks":
-            turn.needed, turn.acquires = list(dict.fromkeys(own_locks(all_members(context)).values())), use == "step"
+        if isinstance(names := access.get(), list):
+            turn.needed = [
+                item for name, item in all_members(context).items() if name in names and isinstance(item, Lock)
+            ]
         return turn
     if access.get() == "appends":
         return _writers_lock(context, use, (id(context), call))

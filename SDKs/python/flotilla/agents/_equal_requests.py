@@ -67,7 +67,7 @@ class _Places:
                 place, recorded = await self._search(call, passed)
             finally:
                 self._skipped = passed + self._skipped
-        if call.details in self._given_away:
+        if call.details in self._given_away and recorded.details != call.details:
             (execution := required("an agent")).pause(
                 f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages; "
                 "restore the order of those requests, or fork the run from the first of them"

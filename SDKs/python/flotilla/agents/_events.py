@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import copy
 import math
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
@@ -9,7 +10,7 @@ from typing import Any, Literal
 
 from .._differences import walk
 from .._records import Stream
-from ._aliases import parts_of
+from ._aliases import fill, parts_of
 
 _BATCH_SECONDS = 0.1
 _BATCH_MAX = 8_000
@@ -94,7 +95,7 @@ def without_iterators(value: object) -> object:
         return type(value).__name__
     if (parts := parts_of(value)) and any(isinstance(part, Iterator) for _, part in walk(value)):
         parts = {key: without_iterators(item) for key, item in parts.items()}
-        return list(parts.values()) if isinstance(value, list | tuple) else parts
+        return fill(copy.copy(value), parts, value, is_copy=True)
     return value
 
 

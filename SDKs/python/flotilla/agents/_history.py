@@ -3,8 +3,8 @@
 import json
 from typing import Any, TypeVar
 
-from .._execution import required
-from .._transcripts import Transcript, last_reads, take_open_read
+from .._transcript_versions import versions_of
+from .._transcripts import Transcript
 from ..errors import WrongState
 from ._events import has_large_number
 
@@ -22,11 +22,11 @@ def _recordable(plain: Any) -> Any:
 
 async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
     """Sets a transcript's items. It only appends, unless earlier items have changed."""
-    required("a transcript")
-    seen = take_open_read(transcript.name)
-    before = await transcript.read()
+    versions = versions_of(transcript.name)
+    basis = versions.take_basis()
+    before = await transcript._read()
     if (kept := items[: len(before)]) != before and _recordable(kept) != before:
-        if seen not in (None, last_reads().get(transcript.name)):
+        if basis not in (None, versions.current):
             raise WrongState(
                 f"transcript '{transcript.name}' has changed since it was read, and an update would erase that; "
                 "hold an asyncio.Lock from the read to the update, and do not append in between"
@@ -34,3 +34,4 @@ async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
         await transcript._replace(_recordable(items))
     else:
         await transcript.append(*_recordable(items[len(before) :]))
+    versions.note_update()

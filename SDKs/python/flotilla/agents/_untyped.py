@@ -2,18 +2,17 @@
 
 import collections
 import contextlib
-import dataclasses
 import functools
 import importlib
+import inspect
 from collections.abc import Collection
 from typing import Any
-
-from pydantic import BaseModel
 
 from .._decoding import convert, decoder, parse
 from .._differences import walk
 from .._encoding import encode
 from .._guard import allow_io
+from ._aliases import parts_of
 
 _SEQUENCES: dict[str, Any] = {"list": list, "tuple": tuple, "set": set}
 _MAPPINGS = (collections.Counter, collections.OrderedDict, collections.defaultdict)
@@ -50,18 +49,12 @@ def _factory(factory: Any) -> Any:
     with contextlib.suppress(AttributeError):
         if _named(name := _name_of(factory)) is factory:
             return {"name": name}
+    used = inspect.getclosurevars(factory)[:2] if inspect.isfunction(factory) else ()
+    is_stateless = all(callable(each) or inspect.ismodule(each) for names in used for each in names.values())
     with contextlib.suppress(RecursionError):
-        if (product := factory()) == factory():
+        if is_stateless and (product := factory()) == factory():
             return {"product": with_classes(product)}
     raise TypeError("the factory of a defaultdict must be a class or a function of a module")
-
-
-def _fields_of(value: Any) -> dict[str, Any] | None:
-    if dataclasses.is_dataclass(value):
-        return {each.name: getattr(value, each.name) for each in dataclasses.fields(value)}
-    # A hidden field may hold a secret.
-    is_plain = isinstance(value, BaseModel) and vars(value).keys() == parse(encode(value)).keys()
-    return dict(vars(value)) if is_plain else None
 
 
 def with_classes(value: Any, kept: Collection[int] = ()) -> Any:
@@ -79,31 +72,15 @@ def with_classes(value: Any, kept: Collection[int] = ()) -> Any:
     if kind is collections.deque:
         return {"deque": [*map(with_classes, value)], "maxlen": value.maxlen}
     plain = {"class": _name_of(kind), "value": parse(encode(value))}
-    with contextlib.suppress(ValueError, TypeError, AttributeError):
-        if (fields := _fields_of(value)) is not None and not _restores(plain, value, kept):
-            return {"class": plain["class"], "fields": {key: with_classes(item, kept) for key, item in fields.items()}}
+    if parts := parts_of(value):
+        with contextlib.suppress(ValueError, TypeError):
+            back = parts_of(from_classes(plain)) or {}
+            # A field that the JSON lacks may hold a secret.
+            lossy = [
+                key for key in parts if key in plain["value"] and not behaves_alike(parts[key], back.get(key), kept)
+            ]
+            plain |= {"fields": {key: with_classes(parts[key], kept) for key in lossy}} if lossy else {}
     return plain
-
-
-def _restores(plain: Any, value: object, kept: Collection[int]) -> bool:
-    try:
-        return behaves_alike(value, from_classes(plain), kept)
-    except (ValueError, TypeError):
-        return False
-
-
-def _assembled(kind: Any, fields: dict[str, Any]) -> Any:
-    """Builds an object without validating its fields again."""
-    if set(fields) != set(
-        kind.model_fields if issubclass(kind, BaseModel) else (each.name for each in dataclasses.fields(kind))
-    ):
-        raise TypeError(f"a tool has left a value of the class {_name_of(kind)} with other fields")
-    if issubclass(kind, BaseModel):
-        return kind.model_construct(**fields)
-    value = object.__new__(kind)
-    for name, item in fields.items():
-        object.__setattr__(value, name, item)
-    return value
 
 
 def from_classes(plain: Any) -> Any:
@@ -122,9 +99,10 @@ def from_classes(plain: Any) -> Any:
         return mapping
     if "deque" in plain:
         return collections.deque(map(from_classes, plain["deque"]), plain["maxlen"])
-    if "fields" in plain:
-        return _assembled(kind, {name: from_classes(item) for name, item in plain["fields"].items()})
     if "class" in plain:
-        return convert(decoder(kind), plain["value"])
+        value = convert(decoder(kind), plain["value"])
+        for name, item in plain.get("fields", {}).items():
+            object.__setattr__(value, name, from_classes(item))
+        return value
     ((name, items),) = plain.items()
     return _SEQUENCES[name](map(from_classes, items))

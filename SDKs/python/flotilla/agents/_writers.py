@@ -19,7 +19,7 @@ from .._steps import Step
 from ._aliases import containers_of, parts_of
 from ._context import all_members, encoded_members, public_members
 from ._context_locks import Access
-from ._ownership import own_locks
+from ._shared_locks import Lock
 
 #: The attributes under which the frameworks pass a context.
 _HOLDERS = frozenset({"deps", "context"})
@@ -285,8 +285,8 @@ def access_of(function: object, context: object) -> Access:
     except Exception:
         # The file may have changed since its import, and a callee may be any proxy.
         search.is_blind = True
-    if search.used & own_locks(all_members(context)).keys():
-        return "locks"
+    if locks := [name for name, item in all_members(context).items() if name in search.used and isinstance(item, Lock)]:
+        return locks
     has_deque = any(isinstance(each, collections.deque) for each in members.values())
     if (
         search.writes

@@ -1,0 +1,78 @@
+"""Tracks which version of a transcript each task knows, so that an update can tell whether it would erase a write."""
+
+import asyncio
+import collections
+import dataclasses
+import weakref
+from contextvars import ContextVar
+
+from ._execution import required
+
+_OPEN_READS_MAX = 64
+
+
+@dataclasses.dataclass(eq=False)
+class _Knowledge:
+    version: int = -1
+    #: Whether the task has read that version, and has not updated the transcript since.
+    is_read: bool = False
+
+
+#: Those of the running task and of the tasks that it works for, from the outermost.
+enclosing_readers: ContextVar[tuple[_Knowledge, ...]] = ContextVar("flotilla.transcript_readers", default=())
+
+
+class Versions:
+    """Those of one transcript in one execution."""
+
+    def __init__(self) -> None:
+        #: The number of writes.
+        self.current = 0
+        self._tasks = weakref.WeakKeyDictionary[object, _Knowledge]()
+        self._known = weakref.WeakSet[_Knowledge]()
+        #: The latest reads that no update has used.
+        self._open = collections.deque[_Knowledge](maxlen=_OPEN_READS_MAX)
+
+    def _own(self) -> _Knowledge:
+        own = self._tasks.setdefault(asyncio.current_task() or self, _Knowledge())
+        self._known.add(own)
+        if own not in enclosing_readers.get():
+            enclosing_readers.set((*enclosing_readers.get(), own))
+        return own
+
+    def _close(self, read: _Knowledge) -> None:
+        if read in self._open:
+            self._open.remove(read)
+
+    def note_read(self) -> None:
+        own = self._own()
+        own.version, own.is_read = self.current, True
+        self._close(own)
+        self._open.append(own)
+
+    def note_write(self) -> None:
+        """A task that has not read the transcript writes for the nearest one around it that has."""
+        for each in reversed([each for each in enclosing_readers.get() if each in self._known]):
+            each.version += each.version == self.current
+            if each.is_read:
+                break
+        self.current += 1
+
+    def take_basis(self) -> int | None:
+        """Returns the version that an update builds on. Another node of a graph may have read it."""
+        own = self._own()
+        read = self._open[-1] if not own.is_read and self._open and self._open[-1].version >= own.version else own
+        self._close(read)
+        return None if read.version < 0 else read.version
+
+    def note_update(self) -> None:
+        own = self._own()
+        own.version, own.is_read = self.current, False
+
+
+_versions = weakref.WeakKeyDictionary[object, collections.defaultdict[str, Versions]]()
+
+
+def versions_of(name: str) -> Versions:
+    """Returns those of the running execution."""
+    return _versions.setdefault(required("a transcript"), collections.defaultdict(Versions))[name]
