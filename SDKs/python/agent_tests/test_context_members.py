@@ -5,7 +5,7 @@ import collections
 import dataclasses
 import functools
 import types
-from typing import Any
+from typing import Any, NamedTuple
 
 import agents
 import pydantic
@@ -16,6 +16,7 @@ import flotilla
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import openai_agents
+from flotilla.agents._writers import access_of
 from shops import SHOPS, echo, result_of
 from test_context import Basket, asker
 
@@ -222,3 +223,82 @@ async def test_the_tools_of_several_runs_may_share_a_lock_that_one_has_created()
         for run in [await node.start(shop) for _ in range(3)]:
             await run.result()
     assert entries == ["in", "out"] * 3
+
+
+class Pair(NamedTuple):
+    user: str
+    items: list[str]
+
+
+class Flags:
+    items: Any = None
+
+
+class Notes:
+    def __init__(self, owner: Any) -> None:
+        self.owner, self._calls = owner, 0
+
+    def add(self, item: str) -> None:
+        self._calls += 1
+        self.owner.items.append(item)
+
+
+def with_helper(create: Any) -> Basket:
+    basket = Basket()
+    basket.client = create(basket)
+    return basket
+
+
+@pytest.mark.parametrize(
+    ("create", "change", "read"),
+    [
+        (lambda: Pair("ann", []), lambda own: own.items.append("a"), lambda own: own.items),
+        (lambda: ("ann", collections.deque()), lambda own: own[1].append("a"), lambda own: own[1]),
+        (collections.deque, lambda own: own.append("a"), lambda own: own),
+        (Flags, lambda own: setattr(own, "items", ["a"]), lambda own: own.items),
+        (lambda: with_helper(Notes), lambda own: own.client.add("a"), lambda own: own.items),
+        (
+            lambda: with_helper(lambda own: lambda x: own.items.append(x)),
+            lambda own: own.client("a"),
+            lambda own: own.items,
+        ),
+        (
+            lambda: with_helper(lambda own: functools.partial(list.append, own.items)),
+            lambda own: own.client("a"),
+            lambda own: own.items,
+        ),
+    ],
+)
+async def test_a_replay_has_the_change_whatever_holds_the_list(create: Any, change: Any, read: Any) -> None:
+    async def act(context: Any, number: int) -> None:
+        change(context)
+
+    async def shop(_: str) -> None:
+        await ask(context := create())
+        seen.append(list(read(context)))
+
+    ask, seen = asker("openai-agents", act, 1), []
+    await result_of(shop)
+    assert seen == [["a"]] * max(2, len(seen))
+
+
+def test_a_service_of_the_context_is_searched_for_changes() -> None:
+    class Payments:
+        def pay(self, items: list[str]) -> None:
+            items.pop()
+
+        def count(self, items: list[str]) -> int:
+            return len(items)
+
+    def pays(ctx: Any) -> None:
+        ctx.deps.client.pay(ctx.deps.items)
+
+    def counts(ctx: Any) -> None:
+        ctx.deps.client.count(ctx.deps.items)
+
+    def notes(ctx: Any) -> None:
+        ctx.deps.client.add("a")
+
+    basket = Basket(["a"], client=Payments())
+    assert (access_of(pays, basket), access_of(counts, basket)) == ("writes", "reads")
+    assert access_of(notes, with_helper(Notes)) == "writes"

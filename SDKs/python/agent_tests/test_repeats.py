@@ -425,3 +425,38 @@ async def test_only_a_tool_that_cannot_repeat_may_call_an_at_most_once_step(name
     with contextlib.nullcontext() if options else pytest.raises(flotilla.RunFailed, match="step 'charge'"):
         await result_of(SHOPS[name](pay, **options), "pay")
     assert len(charges) == len(options)
+
+
+@pytest.mark.parametrize("asks_model", [True, False])
+async def test_the_retry_of_a_node_does_not_repeat_a_failed_at_most_once_tool(asks_model):
+    @tool(at_most_once=True)
+    async def charge() -> None:
+        """Charges."""
+        charges.append(1)
+        raise ValueError("the response is lost")
+
+    async def body() -> object:
+        if asks_model:
+            return await charge.ainvoke((await graphs.chat().bind_tools([charge]).ainvoke("charge")).tool_calls[0])
+        return await charge.ainvoke(
+            {"type": "tool_call", "name": "charge", "args": {}, "id": str(await flotilla.uuid())}
+        )
+
+    charges = []
+    with pytest.raises(flotilla.RunFailed):
+        await graphs.result_of_node(body)
+    assert charges == [1]
+
+
+async def test_retry_middleware_does_not_delay_a_cancellation(server):
+    @flotilla.workflow
+    async def support() -> None:
+        await graphs.output(agent)("hello")
+
+    agent = create_agent(graphs.chat(), middleware=[middleware.ModelRetryMiddleware(initial_delay=600)])
+    server.stalls = True
+    async with asyncio.timeout(10), flotilla.Node([support], memory=True) as node:
+        await events_of(run := await node.start(support), flotilla.agents.Text, 1)
+        await run.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result()

@@ -88,6 +88,14 @@ class Aliases:
         """Returns the IDs of the containers."""
         return set(map(id, self._objects.values()))
 
+    def counterparts(self, other: "Aliases") -> dict[int, object]:
+        """Returns the containers of a copy, by the IDs of these. Unrelated objects may share a tuple."""
+        return {
+            id(each): other.at(path)
+            for path, each in self._objects.items()
+            if type(each) is not tuple and other.at(path) is not None
+        }
+
     def holds(self, path: str, value: object) -> bool:
         """Whether a value is the container that was at a path."""
         return value is not None and self.at(path) is value

@@ -12,6 +12,7 @@ import typing
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from enum import Enum
+from types import SimpleNamespace
 from typing import Any
 
 from pydantic import BaseModel, SecretStr
@@ -24,6 +25,7 @@ from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, containers_of, copied, parts_of
 from ._globals import global_members
+from ._helpers import Rebound, refers_to
 from ._merges import MISSING, Merge, conflict
 from ._replay import local
 from ._untyped import behaves_alike, from_classes, with_classes
@@ -36,8 +38,10 @@ changed_members: ContextVar[dict[str, bytes | None] | None] = ContextVar("flotil
 
 def public_members(context: Any) -> dict[Any, Any]:
     """Returns the items or the attributes that a change can be recorded for."""
-    if isinstance(context, list | set | dict):
+    if isinstance(context, list | set | dict | collections.deque):
         return dict(context) if isinstance(context, dict) else {"items": context}
+    if isinstance(context, tuple):
+        return dict(zip(getattr(context, "_fields", map(str, range(len(context)))), context, strict=True))
     return {name: item for name, item in attributes_of(context).items() if not name.startswith("_")}
 
 
@@ -77,12 +81,12 @@ def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> d
         return parts_of(value) is None and _leaf(value) is type(value)
 
     data: dict[str, str] = {}
-    copies = {id(item) for name, item in public_members(context).items() if name in names}
+    copies = {id(item) for name, item in public_members(context).items() if name in names} | {id(context)}
     for name, item in () if _is_client(context) else (all_members(context) | nested).items():
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
             if id(item) not in copies:
-                inner = {f"{name}.{key}": each for key, each in public_members(item).items()}
+                inner = {f"{name}.{key}": each for key, each in public_members(item).items() if id(each) not in copies}
                 parts = inner if is_opaque(item) else {name: item}
                 data |= {path: _outline(each) for path, each in parts.items() if not is_opaque(each)}
     return data
@@ -90,6 +94,12 @@ def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> d
 
 def _assign(context: Any, name: str, value: object) -> None:
     holder = context
+    if isinstance(context, tuple | collections.deque):
+        # Other containers are filled in place.
+        if isinstance(old := public_members(context)[name], collections.deque) and old is not value:
+            old.clear()
+            old.extend(typing.cast(Any, value))
+        return
     if isinstance(context, BaseModel) and name not in vars(context):
         holder = context.__pydantic_private__ if name.startswith("_") else context.model_extra
         holder = vars(context) if holder is None or name in type(context).model_fields else holder
@@ -120,9 +130,14 @@ def _is_client(context: object) -> bool:
 def _copy(context: Any, names: list[str], has_others: bool = False) -> Any:
     """Copies a context and the named members. A context that is itself a client is shared."""
     members = public_members(context)
-    if isinstance(context, list | set):
+    if isinstance(context, list | set | collections.deque):
         return copied(context, {}) if names else context
-    if _is_client(context) or not (names or has_others or isinstance(context, dict)):
+    if isinstance(context, tuple):
+        shared: dict[int, Any] = {}
+        items = [copied(item, shared) if name in names else item for name, item in members.items()]
+        return tuple.__new__(type(context), items)
+    is_blank = not members and (type(context) is SimpleNamespace or bool(inspect.get_annotations(type(context))))
+    if _is_client(context) or not (names or has_others or is_blank or isinstance(context, dict)):
         return context
     try:
         own = copy.copy(context)
@@ -185,10 +200,20 @@ class Changes:
         members = public_members(context)
         return Aliases({name: members.get(name) for name in self._names})
 
+    def _rebind(self, own: Any, aliases: Aliases) -> list[Rebound]:
+        copies, helpers = self._aliases.counterparts(aliases) | {id(self._context): own}, []
+        for name, item in all_members(own).items() if own is not self._context else ():
+            if name not in self._names and refers_to(item, copies) and not _is_client(item):
+                with contextlib.suppress(TypeError, AttributeError, RecursionError):
+                    helpers.append(Rebound(item, copies))
+                    _assign(own, name, helpers[-1].copy)
+        return helpers
+
     def begin(self) -> Callable[[], dict[str, Any]]:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         own_context.set(own := self._copy(self._base))
-        given, aliases = public_members(own), self._aliases_of(own)
+        aliases = self._aliases_of(own)
+        helpers, given = self._rebind(own, aliases), public_members(own)
         before, nested_before = self._encoded(given), aliases.unrecorded_members()
         attributes = all_members(own) | nested_before
         shared, were_set = _shared_data(own, self._names, nested_before), set(_set_fields(own))
@@ -219,6 +244,8 @@ class Changes:
             )
 
         def recorded() -> dict[str, Any]:
+            for helper in helpers:
+                helper.write_back()
             after, nested = self._encoded(members := public_members(own)), aliases.unrecorded_members()
             private = (all_members(own) | nested).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.

@@ -3,6 +3,7 @@
 Nothing changes outside a workflow.
 """
 
+import asyncio
 import contextlib
 import functools
 import importlib
@@ -304,6 +305,13 @@ def _alternatives(self: Any) -> Iterator[Any]:
         yield each
 
 
+async def _back_off(seconds: float) -> None:
+    """Retry middleware also catches the errors that end its agent."""
+    if in_workflow():
+        proceed()
+    await asyncio.sleep(seconds)
+
+
 def _as_agent_run(method: Any) -> Any:
     @functools.wraps(method)
     async def invoke(*args: Any, **kwargs: Any) -> Any:
@@ -368,6 +376,9 @@ def install() -> None:
         if importlib.util.find_spec(module.partition(".")[0]):
             names = vars(importlib.import_module(module))
             names.update({name: item for name, item in replacements.items() if name in names})
+    for name in ("model", "tool") if importlib.util.find_spec("langchain") else ():
+        retrying = importlib.import_module(f"langchain.agents.middleware.{name}_retry")
+        vars(retrying)["asyncio"] = _Overlay(asyncio, sleep=_back_off)
     AsyncPregelLoop.__aenter__ = _enter_checked  # type: ignore[method-assign, assignment]
     AsyncPregelLoop.tick = _tick_checked  # type: ignore[method-assign, assignment]
     PregelLoop._suppress_interrupt = _leave_loop_checked  # type: ignore[method-assign, assignment]

@@ -176,7 +176,8 @@ class _Node:
                     "build those in an earlier node"
                 )
             is_earlier = each.unrepeatable == unrepeatable != "" and each.run_number < self.number_of(run)
-            if is_earlier and each.may_have_worked and not self._is_reached(run, slot):
+            has_run = each.may_have_worked or (each.started and run.node_attempt > 1)
+            if is_earlier and has_run and not self._is_reached(run, slot):
                 return (
                     f"without its earlier call of at-most-once tool '{unrepeatable}', which a new call could repeat; "
                     "keep that call and its messages the same, or interrupt in a node of its own"
@@ -251,7 +252,12 @@ async def once(
         _parent.set(slot)
         started_tools.set(started)
         with answers_of(run.task_id).asking_as(slot):
-            result = await start(_noting_counters(config, drawn))
+            try:
+                result = await start(_noting_counters(config, drawn))
+            finally:
+                # Another answer would repeat an at-most-once tool, even one that has failed.
+                if started and not repeats_failure:
+                    node.unused.clear()
         for each in failed:
             each.is_handled = not each.task.cancelled()
         if kind not in ("model", "defaults"):

@@ -16,9 +16,10 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from .._steps import Step
-from ._aliases import containers_of, parts_of
+from ._aliases import attributes_of, containers_of, parts_of
 from ._context import all_members, encoded_members, public_members
 from ._context_locks import Access
+from ._helpers import refers_to
 from ._shared_locks import Lock
 
 #: The attributes under which the frameworks pass a context.
@@ -221,6 +222,10 @@ class _Search:
                 self.visit(inspect.getattr_static(kind, name, None), [reach, *positional], named)
             return
         callee, given = _resolved(call.func, scope), {*positional, *named.values()}
+        match call.func:
+            case ast.Attribute(ast.Attribute(owner, member)) if self._reach(owner, names) == _Reach.CONTEXT:
+                service = {"it": all_members(self._context).get(member)}
+                callee = _resolved(ast.Attribute(ast.Name("it"), name), service)
         self.used |= {None} if _Reach.CONTEXT in given else set()
         for part in ast.walk(call):
             self._delegate(_resolved(part, scope), _Reach.CONTEXT in given)
@@ -287,6 +292,13 @@ def access_of(function: object, context: object) -> Access:
         search.is_blind = True
     if locks := [name for name, item in all_members(context).items() if name in search.used and isinstance(item, Lock)]:
         return locks
+    # A call of a member leaves no name in `used`.
+    called = [
+        item for name, item in all_members(context).items() if name in search.used or (callable(item) and search.reads)
+    ]
+    if helpers := [each for each in called if callable(each) or (parts_of(each) is None and attributes_of(each))]:
+        data = {id(context), *(id(each) for each in containers_of(members) if type(each) is not tuple)}
+        search.writes |= any(refers_to(each, data) for each in helpers)
     has_deque = any(isinstance(each, collections.deque) for each in members.values())
     if (
         search.writes
