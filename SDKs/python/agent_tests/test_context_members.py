@@ -255,6 +255,7 @@ def with_helper(create: Any) -> Basket:
         (lambda: Pair("ann", []), lambda own: own.items.append("a"), lambda own: own.items),
         (lambda: ("ann", collections.deque()), lambda own: own[1].append("a"), lambda own: own[1]),
         (collections.deque, lambda own: own.append("a"), lambda own: own),
+        (lambda: with_helper(lambda own: Notes(own).add), lambda own: own.client("a"), lambda own: own.items),
         (Flags, lambda own: setattr(own, "items", ["a"]), lambda own: own.items),
         (lambda: with_helper(Notes), lambda own: own.client.add("a"), lambda own: own.items),
         (
@@ -302,3 +303,31 @@ def test_a_service_of_the_context_is_searched_for_changes() -> None:
     basket = Basket(["a"], client=Payments())
     assert (access_of(pays, basket), access_of(counts, basket)) == ("writes", "reads")
     assert access_of(notes, with_helper(Notes)) == "writes"
+
+
+async def test_the_own_state_of_a_helper_stays_shared_among_parallel_calls() -> None:
+    async def act(basket: Basket, number: int) -> None:
+        basket.client.add(str(basket.client._calls))
+        await asyncio.sleep(0.1)
+
+    async def shop(_: str) -> list[str]:
+        await ask(basket := with_helper(Notes))
+        return sorted(basket.items)
+
+    ask = asker("openai-agents", act, 3)
+    assert await result_of(shop) == ["0", "1", "2"]
+
+
+async def test_a_helper_may_keep_a_list_of_its_context_on_first_use() -> None:
+    async def act(basket: Basket, number: int) -> None:
+        vars(basket.client).setdefault("_items", basket.client.owner.items)
+        basket.client._items.append(str(number))
+
+    async def shop(_: str) -> list[str]:
+        basket = with_helper(Notes)
+        for _ in range(2):
+            await ask(basket)
+        return basket.items
+
+    ask = asker("openai-agents", act, 1)
+    assert await result_of(shop) == ["0", "0"]

@@ -122,3 +122,16 @@ def test_a_model_with_a_file_still_hides_its_excluded_fields():
         token: str = pydantic.Field(exclude=True)
 
     assert to_jsonable_python(without_iterators([Upload(file=io.BytesIO(), token="x")])) == [{"file": "BytesIO"}]
+
+
+async def test_a_task_may_trim_what_its_child_has_stored():
+    async def turn() -> None:
+        await update_transcript(history, [*await history.read(), "b"])
+
+    async def ask(_: str) -> list[str]:
+        await update_transcript(history, ["a"])
+        await asyncio.gather(turn())
+        await update_transcript(history, ["b"])
+        return await history.read()
+
+    assert await result_of(ask) == ["b"]

@@ -11,6 +11,7 @@ from langchain.agents import create_agent, middleware
 from langchain_core.chat_history import InMemoryChatMessageHistory
 from langchain_core.runnables import RunnableLambda, RunnableWithMessageHistory
 from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.runtime import get_runtime
 from langgraph.types import Command
 
 import flotilla
@@ -460,3 +461,15 @@ async def test_retry_middleware_does_not_delay_a_cancellation(server):
         await run.cancel()
         with pytest.raises(flotilla.RunCancelled):
             await run.result()
+
+
+async def test_the_retry_of_a_node_may_correct_the_arguments_of_an_at_most_once_tool():
+    @tool(at_most_once=True)
+    async def charge(amount: int) -> int:
+        """Charges."""
+        return amount
+
+    async def body() -> object:
+        return await charge.ainvoke({"amount": "ten" if get_runtime().execution_info.node_attempt == 1 else 10})
+
+    assert await graphs.result_of_node(body) == 10

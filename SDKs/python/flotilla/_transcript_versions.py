@@ -66,8 +66,11 @@ class Versions:
         return None if read.version < 0 else read.version
 
     def note_update(self) -> None:
-        own = self._own()
-        own.version, own.is_read = self.current, False
+        """The tasks around this one may get its items, unless they work on a read of their own."""
+        self._own().is_read = False
+        for each in enclosing_readers.get():
+            if each in self._known and not each.is_read:
+                each.version = self.current
 
 
 _versions = weakref.WeakKeyDictionary[object, collections.defaultdict[str, Versions]]()

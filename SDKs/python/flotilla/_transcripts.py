@@ -39,8 +39,9 @@ class Transcript(Generic[Value]):
 
     async def read(self) -> list[Value]:
         """Returns a copy of all items. The run pauses if one does not decode."""
+        items = await self._read()
         versions_of(self.name).note_read()
-        return await self._read()
+        return items
 
     async def _read(self) -> list[Value]:
         execution, sent = required("a transcript"), await self._call("read")
@@ -57,7 +58,8 @@ class Transcript(Generic[Value]):
         await self._call("clear")
 
     async def _call(self, action: str, payload: bytes = b"") -> bytes:
+        # A cancellation between `clear` and `append` would lose the items.
+        reply = await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)
         if action != "read" and (action, payload) != ("append", b"[]"):
             versions_of(self.name).note_write()
-        # A cancellation between `clear` and `append` would lose the items.
-        return await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)
+        return reply

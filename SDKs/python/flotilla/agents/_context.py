@@ -25,7 +25,7 @@ from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, containers_of, copied, parts_of
 from ._globals import global_members
-from ._helpers import Rebound, refers_to
+from ._helpers import rebound, refers_to, release_copies
 from ._merges import MISSING, Merge, conflict
 from ._replay import local
 from ._untyped import behaves_alike, from_classes, with_classes
@@ -136,7 +136,8 @@ def _copy(context: Any, names: list[str], has_others: bool = False) -> Any:
         shared: dict[int, Any] = {}
         items = [copied(item, shared) if name in names else item for name, item in members.items()]
         return tuple.__new__(type(context), items)
-    is_blank = not members and (type(context) is SimpleNamespace or bool(inspect.get_annotations(type(context))))
+    has_fields = any(not name.startswith("_") for name in inspect.get_annotations(type(context)))
+    is_blank = not all_members(context) and (has_fields or type(context) is SimpleNamespace)
     if _is_client(context) or not (names or has_others or is_blank or isinstance(context, dict)):
         return context
     try:
@@ -200,20 +201,23 @@ class Changes:
         members = public_members(context)
         return Aliases({name: members.get(name) for name in self._names})
 
-    def _rebind(self, own: Any, aliases: Aliases) -> list[Rebound]:
-        copies, helpers = self._aliases.counterparts(aliases) | {id(self._context): own}, []
-        for name, item in all_members(own).items() if own is not self._context else ():
+    def _rebind(self, own: Any, aliases: Aliases) -> tuple[Any, list[object]]:
+        """Returns a copy with the helpers that refer to it, and their originals."""
+        copies, helpers, members = self._aliases.counterparts(aliases) | {id(self._context): own}, [], all_members(own)
+        for name, item in members.items() if own is not self._context else ():
             if name not in self._names and refers_to(item, copies) and not _is_client(item):
-                with contextlib.suppress(TypeError, AttributeError, RecursionError):
-                    helpers.append(Rebound(item, copies))
-                    _assign(own, name, helpers[-1].copy)
-        return helpers
+                with contextlib.suppress(TypeError, AttributeError):
+                    members[name] = rebound(item, copies)
+                    _assign(own, name, members[name])
+                    helpers.append(item)
+        return tuple.__new__(type(own), members.values()) if helpers and isinstance(own, tuple) else own, helpers
 
     def begin(self) -> Callable[[], dict[str, Any]]:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
-        own_context.set(own := self._copy(self._base))
-        aliases = self._aliases_of(own)
-        helpers, given = self._rebind(own, aliases), public_members(own)
+        aliases = self._aliases_of(own := self._copy(self._base))
+        own, helpers = self._rebind(own, aliases)
+        own_context.set(own)
+        given = public_members(own)
         before, nested_before = self._encoded(given), aliases.unrecorded_members()
         attributes = all_members(own) | nested_before
         shared, were_set = _shared_data(own, self._names, nested_before), set(_set_fields(own))
@@ -245,7 +249,7 @@ class Changes:
 
         def recorded() -> dict[str, Any]:
             for helper in helpers:
-                helper.write_back()
+                release_copies(helper, aliases.counterparts(self._aliases) | {id(own): self._context})
             after, nested = self._encoded(members := public_members(own)), aliases.unrecorded_members()
             private = (all_members(own) | nested).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.

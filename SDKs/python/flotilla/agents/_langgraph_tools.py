@@ -13,12 +13,14 @@ from langchain_core.tools import BaseTool
 from langgraph.errors import GraphBubbleUp
 from langgraph.prebuilt import ToolNode, ToolRuntime
 from langgraph.pregel import Pregel
+from pydantic import ValidationError
 from pydantic_core import to_jsonable_python
 
 from .._encoding import Duration
 from .._execution import in_workflow, required
 from ..errors import Rejected, WrongState
 from . import _langgraph_hooks
+from ._agent_runs import started_tools
 from ._aliases import copied
 from ._approvals import approve, denial
 from ._calls import (
@@ -159,9 +161,15 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             with pending_defaults(
                 dict(await once(counting, "defaults", identity, lambda _: draw())) if arguments else {}
             ):
-                return await _call(
-                    call, execute, tool_input, own, counting if node is config else config, closure, injected
-                )
+                try:
+                    return await _call(
+                        call, execute, tool_input, own, counting if node is config else config, closure, injected
+                    )
+                except ValidationError:
+                    # The tool has not run, so a retry of its node may correct the arguments.
+                    if options.at_most_once and _arguments(self, tool_input, call) is None:
+                        (started_tools.get() or []).clear()
+                    raise
 
         answer = await once(config, "approval", identity, lambda _: approve(call, timeout)) if needs_approval else None
         if answer is None or answer.approved:

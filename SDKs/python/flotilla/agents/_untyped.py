@@ -6,6 +6,8 @@ import functools
 import importlib
 import inspect
 from collections.abc import Collection
+from enum import Enum
+from types import ModuleType
 from typing import Any
 
 from .._decoding import convert, decoder, parse
@@ -15,6 +17,7 @@ from .._guard import allow_io
 from ._aliases import parts_of
 
 _SEQUENCES: dict[str, Any] = {"list": list, "tuple": tuple, "set": set}
+_CONSTANT = ModuleType | str | int | float | Enum | None
 _MAPPINGS = (collections.Counter, collections.OrderedDict, collections.defaultdict)
 
 
@@ -50,7 +53,7 @@ def _factory(factory: Any) -> Any:
         if _named(name := _name_of(factory)) is factory:
             return {"name": name}
     used = inspect.getclosurevars(factory)[:2] if inspect.isfunction(factory) else ()
-    is_stateless = all(callable(each) or inspect.ismodule(each) for names in used for each in names.values())
+    is_stateless = all(callable(each) or isinstance(each, _CONSTANT) for names in used for each in names.values())
     with contextlib.suppress(RecursionError):
         if is_stateless and (product := factory()) == factory():
             return {"product": with_classes(product)}
