@@ -81,7 +81,9 @@ class _Places:
         asker, former = self._asker, call
         while True:
             place = self._skipped.pop(0) if self._skipped else next(self._unseen)
-            if not call.is_delayed(recorded := await call.recorded(self._key, place)):
+            recorded = await call.recorded(self._key, place)
+            # Among parallel requests, a redone one may have an earlier time than a record that it precedes.
+            if not call.is_delayed(recorded) and not (place and call.failures != recorded.failures):
                 asker.has_edits |= recorded.first_details != call.first_details
                 asker.unique_at = asker.unique_at if place else recorded.time
                 if passed:
