@@ -133,10 +133,15 @@ def _seeing_originals(retry: Retry) -> Retry:
     )
 
 
-async def record(name: str, body: Body, options: Options, identity: object = None, context: object = None) -> Any:
-    """Runs a function that returns JSON as a step. It raises the function's own error, and keeps its `context`."""
+async def record(
+    name: str, body: Body, options: Options, identity: object = None, context: object = None, cause: str = ""
+) -> Any:
+    """Runs a function that returns JSON as a step. It raises the function's own error, and keeps its `context`.
+
+    `cause` identifies the response that has led to the step. A record that goes by position must have the same.
+    """
     with noting():
-        return await _record(name, body, options, identity, Changes(context))
+        return await _record(name, body, options, identity, Changes(context), cause)
 
 
 async def _interruptibly(body: Body) -> Any:
@@ -176,7 +181,7 @@ async def request_model(
     # The keys of answered calls are unique.
     place = 0 if calls else await place_of(asker, own, prompt, context)
     proceed()
-    recorded = await record("model", request, options, (own, place))
+    recorded = await record("model", request, options, (own, place), cause="".join(calls[:1]))
     # Outside strict mode, a request with other messages takes the record at its position.
     if recorded["asker"] != asker:
         required("an agent").doubt(
@@ -187,7 +192,7 @@ async def request_model(
     return recorded["response"]
 
 
-async def _record(name: str, body: Body, options: Options, identity: object, changes: Changes) -> Any:
+async def _record(name: str, body: Body, options: Options, identity: object, changes: Changes, response: str) -> Any:
     latest: Callable[[], dict[str, Any]] = lost
     execution = required("an agent")
 
@@ -213,6 +218,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
             raise CallFailed(problem, changed) from problem
         # A model or a tool may return any number, and the engine refuses some.
         outcome = {"json": json.dumps(result)} if has_large_number(result) else {"result": result}
+        outcome |= {"cause": response} if response else {}
         return outcome | ({"changes": changed} if (changed := recorded()) else {})
 
     retry = _seeing_originals(options.retry) if options.retry else None
@@ -232,6 +238,12 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
         elif cause is None or isinstance(cause, FlotillaError | CallFailed):
             raise
         raise cause from failure
+    if response and outcome.get("cause", response) != response:
+        execution.pause(
+            f"step '{name}' would get a result that was recorded for another response of a model; "
+            "fork the run from an earlier step"
+        )
+        await execution.create_future()
     changes.apply(outcome.get("changes", {}))
     return json.loads(outcome["json"]) if "json" in outcome else outcome["result"]
 
@@ -296,7 +308,7 @@ async def call_tool(
                     return await announced()
                 await check_captures(call.name, digest(identity), closure)
                 with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
-                    return await record(f"tool:{call.name}", announced, options, identity, context)
+                    return await record(f"tool:{call.name}", announced, options, identity, context, origin.get())
         except Exception as problem:
             if show and not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
                 if not options.inline:
