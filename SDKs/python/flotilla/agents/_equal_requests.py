@@ -91,7 +91,7 @@ class _Places:
                 return place, recorded
             if not passed:
                 # A later deploy may edit the prompt.
-                former = await call.recorded(f"{self._key}:{call.failures}")
+                former = await call.recorded(f"{self._key}:{call.failures}:{call.time}")
             if any(
                 each.details == recorded.details or each.first_details == recorded.first_details
                 for each in (call, former)
