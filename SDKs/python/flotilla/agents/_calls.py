@@ -173,7 +173,12 @@ async def request_model(
 
     async def request() -> Any:
         # The ID keeps apart the decisions about equal calls, such as those of a request that a fork repeats.
-        return {"response": await _interruptibly(body), "id": secrets.token_hex(4), "asker": asker}
+        return {
+            "response": await _interruptibly(body),
+            "id": secrets.token_hex(4),
+            "asker": asker,
+            "place": [own, place],
+        }
 
     proceed()
     calls = await decisions().move_on(answered)
@@ -182,6 +187,12 @@ async def request_model(
     place = 0 if calls else await place_of(asker, own, prompt, context)
     proceed()
     recorded = await record("model", request, options, (own, place), cause="".join(calls[:1]))
+    if recorded["place"][0] == own and recorded["place"][1] != place:
+        required("an agent").pause(
+            f"a model request of '{asker}' would get the answer to another one with the same messages; "
+            "fork the run from an earlier step"
+        )
+        await required("an agent").create_future()
     # Outside strict mode, a request with other messages takes the record at its position.
     if recorded["asker"] != asker:
         required("an agent").doubt(
