@@ -256,7 +256,7 @@ async def test_a_retried_batch_serves_each_customer_once(name, seed, server):
                 if facts["status"] == "failed":
                     await run.retry()
                 elif facts["status"] == "paused":
-                    assert re.search("start anew|came earlier in the run", facts["reason"]), facts["reason"]
+                    assert re.search("make a new request|came earlier in the run", facts["reason"]), facts["reason"]
                     await run.resume(accept=True)
                 await asyncio.sleep(0.03)
         finally:

@@ -381,7 +381,7 @@ async def test_after_a_retry_no_request_takes_the_record_of_an_error_handler(ser
         with pytest.raises(flotilla.RunFailed):
             await (run := await node.start(shop)).result()
         await run.retry()
-        for problem in "would start anew", "had other arguments":
+        for problem in "would make a new request", "had other arguments":
             assert problem in await reason_for_pause(run)
             await run.resume(accept=True)
         await run.result()

@@ -134,14 +134,14 @@ def _seeing_originals(retry: Retry) -> Retry:
 
 
 async def record(
-    name: str, body: Body, options: Options, identity: object = None, context: object = None, cause: str = ""
+    name: str, body: Body, options: Options, identity: object = None, context: object = None, response: str = ""
 ) -> Any:
     """Runs a function that returns JSON as a step. It raises the function's own error, and keeps its `context`.
 
-    `cause` identifies the response that has led to the step. A record that goes by position must have the same.
+    `response` identifies the answer that has led to the step. A record that goes by position must have the same.
     """
     with noting():
-        return await _record(name, body, options, identity, Changes(context), cause)
+        return await _record(name, body, options, identity, Changes(context), response)
 
 
 async def _interruptibly(body: Body) -> Any:
@@ -186,7 +186,7 @@ async def request_model(
     # The keys of answered calls are unique.
     place = 0 if calls else await place_of(asker, own, prompt, context)
     proceed()
-    recorded = await record("model", request, options, (own, place), cause="".join(calls[:1]))
+    recorded = await record("model", request, options, (own, place), response="".join(calls[:1]))
     if recorded["place"][0] == own and recorded["place"][1] != place:
         required("an agent").pause(
             f"a model request of '{asker}' would get the answer to another one with the same messages; "
@@ -229,7 +229,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
             raise CallFailed(problem, changed) from problem
         # A model or a tool may return any number, and the engine refuses some.
         outcome = {"json": json.dumps(result)} if has_large_number(result) else {"result": result}
-        outcome |= {"cause": response} if response else {}
+        outcome |= {"response": response} if response else {}
         return outcome | ({"changes": changed} if (changed := recorded()) else {})
 
     retry = _seeing_originals(options.retry) if options.retry else None
@@ -249,7 +249,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
         elif cause is None or isinstance(cause, FlotillaError | CallFailed):
             raise
         raise cause from failure
-    if response and outcome.get("cause", response) != response:
+    if response and outcome.get("response", response) != response:
         execution.pause(
             f"step '{name}' would get a result that was recorded for another response of a model; "
             "fork the run from an earlier step"

@@ -87,7 +87,7 @@ class _Places:
                 asker.has_edits |= recorded.first_details != call.first_details
                 asker.unique_at = asker.unique_at if place else recorded.time
                 if passed:
-                    asker.doubt("start anew", _OTHER, f"repeats its tools {_EDITED}")
+                    asker.doubt("make a new request", _OTHER, f"repeats its tools {_EDITED}")
                 return place, recorded
             if not passed:
                 # A later deploy may edit the prompt.
