@@ -46,6 +46,19 @@ extension Run {
         record(Array("\(byOperator)".utf8), as: Self.baselineKey, context)
     }
 
+    /// The fingerprint of a step that has begun, or 0.
+    package func fingerprint(of step: StepKey) -> UInt64 {
+        steps[step]?.fingerprint ?? progress[step]?.fingerprint ?? attempts[step]?.fingerprint ?? 0
+    }
+
+    /// The fingerprint that a step had when a retry forgot it, unless the step has begun again since.
+    package func forgottenFingerprint(of step: StepKey) -> UInt64? {
+        guard let marker = steps[ReplayMarker(.redone, RecordKey(.step, step)).key], steps[step] == nil,
+            attempts[step] == nil, progress[step]?.begunAt ?? 0 == 0, !isArchived(step)
+        else { return nil }
+        return UInt64(String(decoding: marker.value.dropFirst().dropLast(), as: UTF8.self), radix: 16)
+    }
+
     /// Exempts only the records after a retried failure. The deploy that fixes it may differ before it, too.
     mutating func acceptHistory(afterFailureAt time: Int64?, redoing steps: [StepKey], _ context: ApplyContext) {
         guard let time, context.featureLevel >= FeatureLevel.release4 else { return acceptHistory(context) }
@@ -53,7 +66,8 @@ extension Run {
         let isListed = steps.count <= 100
         record(Array("\(isListed)".utf8), as: ReplayMarker.retried(at: time).key, context)
         for step in isListed ? steps : [] {
-            record(Array("true".utf8), as: ReplayMarker(.redone, RecordKey(.step, step)).key, context)
+            let value = JSONText.string(String(fingerprint(of: step), radix: 16)).bytes
+            record(value, as: ReplayMarker(.redone, RecordKey(.step, step)).key, context)
         }
         for (name, latest) in checkpoints.sorted() where latest.recordedAt > time {
             let marker = ReplayMarker(.written, RecordKey(.step, StepKey(name.text, latest.count)))

@@ -112,6 +112,9 @@ final class HostedExecution: Sendable {
         facts["traceparent"] = execution.recorded.trace.map { .string($0.traceparent) }
         facts["headers"] = headers
         if execution.hasUndescribedSteps { facts["hasUndescribedSteps"] = true }
+        if case let times = execution.retriedFailures, !times.isEmpty {
+            facts["retriedFailures"] = .array(times.map(JSONValue.integer))
+        }
         if execution.isDryRun { facts["isDryRun"] = true }
         return .object(facts)
     }

@@ -77,6 +77,8 @@ struct CallMatcher {
     private(set) var retries: [(failedAt: Int64, retriedAt: Int64)] = []
     /// The steps that were recorded between such a failure and its retry, by name and in order.
     private var failedPath: [ByteText: ArraySlice<RecordKey>] = [:]
+    /// The steps that a retry has forgotten and no call has taken, with their fingerprints.
+    private var forgotten: [(key: RecordKey, fingerprint: UInt64)] = []
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private(set) var takenByPosition:
@@ -110,6 +112,8 @@ struct CallMatcher {
         retries = markers.filter { $0.key.kind == .retried }.map {
             (Int64(clamping: $0.key.call.key.occurrence), $0.value)
         }
+        forgotten = markers.keys.filter { $0.kind == .redone }.sorted { $0.call.key < $1.call.key }
+            .compactMap { marker in run.forgottenFingerprint(of: marker.call.key).map { (marker.call, $0) } }
         hasAcceptedPassing = markers.contains { $0.key.kind == .passed && $0.value < run.replayBaseline }
         for (marker, time) in markers where marker.kind == .replaced && run.hasAccepted(pauseAt: time) {
             replaced.insert(marker.call)
@@ -236,6 +240,7 @@ struct CallMatcher {
     /// - Parameter stamp: is recorded in place of a fingerprint, until the call is closed.
     mutating func claim(_ key: RecordKey, stamp: UInt64? = nil) {
         if hasRecords { unclaimed[key] = nil }
+        forgotten.removeAll { $0.key == key }
         if let stamp { open[key] = (stamp, nil) }
     }
 
@@ -333,6 +338,7 @@ extension CallMatcher {
         } else {
             takenInserted.insert(key)
         }
+        forgotten.removeAll { $0.key == key }
         ordinals[call] = Ordinals(next: ordinal + 1, open: (ordinals[call]?.open ?? 0) + 1)
         open[key] = (fingerprint, call)
         guard hasRecords, let record = unclaimed.removeValue(forKey: key), record.fingerprint != 0,
@@ -351,9 +357,11 @@ extension CallMatcher {
         let position = replay.ofWaits
         var key = RecordKey(.step, cursor)
         if unclaimed[key]?.fingerprint == 0 || has(.positional, key) { return .take(cursor) }
-        if let equal = first(fingerprint) {
+        if let equal = first(fingerprint) ?? forgotten.first(where: { $0.fingerprint == fingerprint })?.key {
+            // A redone step's outcome must move every replay past its retry, or later writes would take other records.
             let isAhead =
                 equal.key.name == cursor.name && equal.key.occurrence > cursor.occurrence && unclaimed[key] != nil
+                && !has(.redone, equal)
             if isAhead { jumps[cursor.name, default: Jump(call: call, passed: key, count: 0)].count += 1 }
             let isSettled = !takenInserted.isEmpty && has(.reserved, equal)
             return .take(

@@ -24,6 +24,11 @@ extension RunExecution {
     /// Whether an operator has accepted the history after the latest delivered outcome.
     var isAccepted: Bool { recorded.replayBaseline > state.withLock { $0.scheduler.waitedUntil } }
 
+    /// The times of the failures that operators have retried, in the order of those retries. It omits one that no record follows.
+    package var retriedFailures: [Int64] {
+        state.withLock { $0.matcher.retries }.sorted { $0.retriedAt < $1.retriedAt }.map(\.failedAt)
+    }
+
     /// Marks a new call before an exempt record as added, so that later replays do not pass that record.
     func markIfAccepted(_ call: RecordKey, madeAt position: Int64) {
         guard recorded.isBaselineOfOperator, state.withLock({ $0.unclaimed.hasExempt(after: position) }) else { return }

@@ -326,10 +326,3 @@ extension RunExecution {
         return try result.recordedValue.map(readable) ?? value
     }
 }
-
-extension Run {
-    /// The fingerprint of a step that has begun, or 0.
-    func fingerprint(of step: StepKey) -> UInt64 {
-        steps[step]?.fingerprint ?? progress[step]?.fingerprint ?? attempts[step]?.fingerprint ?? 0
-    }
-}

@@ -1,5 +1,6 @@
 import Flotilla
 import FlotillaSimulation
+import FlotillaWorkflows
 import Testing
 
 @testable import RuntimeTestSupport
@@ -44,6 +45,49 @@ import Testing
             }
         }
         #expect(world.effects == ["ship failed", "card failed", "invoice", "ship"])
+    }
+
+    @Test("a redone call keeps its key after an earlier retry has changed the order of the calls")
+    func reordered() async throws {
+        @Sendable func charge(_ who: String, _ context: WorkflowContext, after seconds: Int = 0) async throws {
+            if seconds > 0 { try await context.sleep(for: .seconds(seconds), name: who) }
+            var call = StepCall(hosted: "charge", key: nil, policy: nil, runs: .atLeastOnce)
+            call.arguments = Array(who.utf8)
+            let receipt = try await context.step(call) { _ in
+                world.add(who)
+                guard world.effects.filter({ $0 == who }) != ["ann"] else { throw Semantics.Declined() }
+                return who
+            }
+            if receipt != who { world.add("\(who) got \(receipt)") }
+        }
+        let workflow = Semantics.workflow { context in
+            let failures = await withThrowingTaskGroup(of: Void.self) { group in
+                var failures: [any Error] = []
+                group.addTask { try await world.step("load", context, failures: 1) }
+                group.addTask { try await charge("bob", context, after: 1) }
+                // The other customers wait for a free slot.
+                if case .failure(let error)? = await group.nextResult() { failures.append(error) }
+                group.addTask {
+                    var failure: (any Error)?
+                    do { try await charge("ann", context) } catch { failure = error }
+                    try await charge("cy", context, after: 2)
+                    if let failure { throw failure }
+                }
+                while let result = await group.nextResult() {
+                    if case .failure(let error) = result { failures.append(error) }
+                }
+                return failures
+            }
+            if let first = failures.first { throw first }
+        }
+        try await Semantics.play(workflow) { simulation in
+            for _ in 0..<2 {
+                #expect(try await simulation.status(after: 5) == .failed)
+                try await simulation.control("run", .retry)
+            }
+            #expect(try await simulation.status(after: 30) == .completed)
+        }
+        #expect(world.effects == ["load failed", "ann", "bob", "cy", "load", "ann"])
     }
 
     @Test("a retry after compensation is refused with a fork command that starts the scope over")
