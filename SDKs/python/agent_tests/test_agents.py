@@ -176,6 +176,18 @@ async def test_an_error_of_the_system_keeps_its_file_names() -> None:
     assert await result_of(move) == ["a", "[Errno 2] Missing: 'a' -> 'b'"]
 
 
+async def test_the_text_of_a_long_error_says_that_it_is_cut() -> None:
+    async def body() -> None:
+        raise ValueError("x" * 5_000)
+
+    async def ask(_: str) -> str:
+        with pytest.raises(ValueError, match="x") as caught:
+            await record("read", body, Options())
+        return str(caught.value)
+
+    assert await result_of(ask) == "x" * 4_000 + "... (1000 more characters)"
+
+
 class Refused(Exception):
     def __init__(self, request: object) -> None:
         self.request = request

@@ -1,6 +1,7 @@
 """One agent serves several customers in turn, and an operator retries the failure of the first."""
 
 import asyncio
+import contextlib
 import dataclasses
 from typing import Any
 
@@ -207,6 +208,23 @@ async def test_a_prompt_that_is_edited_before_the_retry_of_a_step_repeats_nothin
     batch = Batch(name)
     batch.outages = [ConnectionError()]
     assert await batch.retried("send {}", lambda: setattr(batch, "prompt", "Be exact.")) == SERVED
+
+
+async def test_a_handled_failure_does_not_hide_the_retry_of_another_with_its_name():
+    @flotilla.step
+    async def load(name: str) -> str:
+        if name == "ann":
+            raise ConnectionError
+        return name
+
+    async def ask(script: str, customer: Customer) -> str:
+        with contextlib.suppress(ConnectionError, flotilla.StepFailed):
+            await load(customer.name)
+        return await Batch.ask(batch, script, customer)
+
+    batch = Batch("pydantic-ai")
+    batch.outages, batch.ask = [ConnectionError()], ask
+    assert await batch.retried() == SERVED
 
 
 async def test_one_object_may_describe_each_customer_in_turn():

@@ -8,6 +8,7 @@ import asyncio
 import collections
 import contextlib
 import dataclasses
+import itertools
 import os
 import random
 import re
@@ -32,6 +33,9 @@ from shops import SHOPS
 pytestmark = pytest.mark.flotilla
 
 FIRST, _, LAST = os.environ.get("FLOTILLA_AGENT_SEEDS", "1-2").partition("-")
+SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
+#: In these, one retry changes the order of the calls before a step that the next one redoes.
+BATCH_REGRESSIONS = [("openai-agents", 20), ("openai-agents", 25), ("openai-agents", 52)]
 DELEGATED = "spend note look"
 TOOLS = ["plain", "look", "note", "spend", "refund", "wait", "delegate"]
 
@@ -152,7 +156,7 @@ async def approve_all(run: flotilla.Run[Any], dice: random.Random) -> None:
 
 
 @pytest.mark.parametrize("name", SHOPS)
-@pytest.mark.parametrize("seed", range(int(FIRST), int(LAST or FIRST) + 1))
+@pytest.mark.parametrize("seed", SEEDS)
 async def test_each_call_counts_once_and_reaches_its_own_agent(name, seed, server):
     dice, started, ended, outputs = random.Random(seed), [], [], []
     program, disturbances = program_of(dice), dice.choices(["pause", "failure"], k=dice.randint(1, 4))
@@ -206,8 +210,7 @@ async def test_each_call_counts_once_and_reaches_its_own_agent(name, seed, serve
     assert set(used) <= set(ended) if may_repeat else sorted(used) == sorted(ended)
 
 
-@pytest.mark.parametrize("name", SHOPS)
-@pytest.mark.parametrize("seed", range(int(FIRST), int(LAST or FIRST) + 1))
+@pytest.mark.parametrize(("name", "seed"), sorted({*itertools.product(SHOPS, SEEDS), *BATCH_REGRESSIONS}))
 async def test_a_retried_batch_serves_each_customer_once(name, seed, server):
     """The customers have equal scripts, and the workflow raises a failure only after all of them."""
     dice, ended = random.Random(seed), []

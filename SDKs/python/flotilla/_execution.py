@@ -4,7 +4,6 @@ import asyncio
 import functools
 import sys
 import weakref
-import zlib
 from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -64,8 +63,6 @@ class Execution(WorkflowLoop):
     #: A handler's failure has cancelled the function's scope, in which only shielded calls still run.
     is_abandoned = False
     turn_flags = 0
-    #: Sums up the names of the failed calls so far. It differs in a replay once an operator's retry has undone one.
-    failure_checksum = 0
     #: What the adapters of agent frameworks keep for this execution.
     agent_state: dict[object, Any] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
@@ -165,8 +162,6 @@ class Execution(WorkflowLoop):
                 if flags & frames.HEARD:
                     self.has_heard = True
                 if (call := self.calls.pop(number, None)) is not None:
-                    if kind == frames.FAILURE and isinstance(call, Call):
-                        self.failure_checksum += zlib.crc32(call.label.encode(errors="replace") + b".")
                     if not (kind == frames.FAILURE and self._grace and self._grace.repeat_wait(call, payload)):
                         call.resolve(kind, flags, name, payload)
                 elif self.handlers is not None:
@@ -435,6 +430,11 @@ class Execution(WorkflowLoop):
         self.post(frames.MISMATCH, payload=reason.encode(errors="replace"))
         self._is_silent = True
 
+    async def pause_and_wait(self, reason: str) -> None:
+        """Pauses the run, and keeps the calling task from continuing."""
+        self.pause(reason)
+        await self.create_future()
+
     def pause_if_strict(self, suspicion: str) -> None:
         """Reports a likely bug. The engine decides whether the run is strict."""
         if self.has_failed or not self.is_in_turn or self._is_silent:
@@ -527,8 +527,7 @@ class Execution(WorkflowLoop):
 
     async def mismatch(self, what: str, error: Exception) -> NoReturn:
         """Pauses the run because a recorded value does not decode, and waits for the execution to end."""
-        self.pause(f"{what} does not decode: {error}")
-        await self.create_future()
+        await self.pause_and_wait(f"{what} does not decode: {error}")
         raise asyncio.CancelledError
 
     async def decode(

@@ -188,11 +188,10 @@ async def request_model(
     proceed()
     recorded = await record("model", request, options, (own, place), response="".join(calls[:1]))
     if recorded["place"][0] == own and recorded["place"][1] != place:
-        required("an agent").pause(
+        await required("an agent").pause_and_wait(
             f"a model request of '{asker}' would get the answer to another one with the same messages; "
             "fork the run from an earlier step"
         )
-        await required("an agent").create_future()
     # Outside strict mode, a request with other messages takes the record at its position.
     if recorded["asker"] != asker:
         required("an agent").doubt(
@@ -250,11 +249,10 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
             raise
         raise cause from failure
     if response and outcome.get("response", response) != response:
-        execution.pause(
+        await execution.pause_and_wait(
             f"step '{name}' would get a result that was recorded for another response of a model; "
             "fork the run from an earlier step"
         )
-        await execution.create_future()
     changes.apply(outcome.get("changes", {}))
     return json.loads(outcome["json"]) if "json" in outcome else outcome["result"]
 

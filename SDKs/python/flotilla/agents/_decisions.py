@@ -90,10 +90,8 @@ class Decisions:
         if may_differ and wanted == "ask" and recorded[0] in _STARTS:
             self._granted[entry.key].append(recorded)
         elif recorded[0] != wanted and not (may_differ and recorded[0] == "ask"):
-            execution = required("a tool")
             remedy = "roll back and resume the run, or fork it from the model request that made the call"
-            execution.pause(f"{_difference(call, recorded[0], wanted)}; {remedy}")
-            await execution.create_future()
+            await required("a tool").pause_and_wait(f"{_difference(call, recorded[0], wanted)}; {remedy}")
         return recorded
 
     async def move_on(self, answered: Collection[object] = ()) -> list[str]:

@@ -19,20 +19,29 @@ _OTHER = "if it is another one, as for the customer whose work is redone"
 _EDITED = "if a deploy, a clock or a random value has caused the difference"
 
 
+def _retried_failures() -> list[float]:
+    return [each / 1e9 for each in required("an agent").facts.get("retriedFailures", ())]
+
+
 @dataclasses.dataclass
 class _Call:
     details: str
     #: The same, with the first content of the context's members. Agents may change what they share with later ones.
     first_details: str
-    failures: int = dataclasses.field(default_factory=lambda: required("an agent").failure_checksum)
+    #: How many retries the run had had.
+    retries: int = dataclasses.field(default_factory=lambda: len(_retried_failures()))
     time: float = dataclasses.field(default_factory=lambda: required("an agent").time())
 
     async def recorded(self, key: str, use: int | None = None) -> "_Call":
         return _Call(*await decisions().fixed(key, dataclasses.astuple(self), use))
 
+    @property
+    def follows_undone_failure(self) -> bool:
+        return any(each <= self.time for each in _retried_failures()[self.retries :])
+
     def is_delayed(self, recorded: "_Call") -> bool:
         """Whether a retry has put redone calls before this one. A deploy's added step only changes the time."""
-        return self.failures != recorded.failures and self.time > recorded.time
+        return recorded.follows_undone_failure and self.time > recorded.time
 
 
 @dataclasses.dataclass
@@ -68,11 +77,10 @@ class _Places:
             finally:
                 self._skipped = passed + self._skipped
         if call.details in self._given_away and recorded.details != call.details:
-            (execution := required("an agent")).pause(
+            await required("an agent").pause_and_wait(
                 f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages; "
                 "restore the order of those requests, or fork the run from the first of them"
             )
-            await execution.create_future()
         if recorded.details != call.details:
             self._given_away.add(recorded.details)
         return place
@@ -83,7 +91,7 @@ class _Places:
             place = self._skipped.pop(0) if self._skipped else next(self._unseen)
             recorded = await call.recorded(self._key, place)
             # Among parallel requests, a redone one may have an earlier time than a record that it precedes.
-            if not call.is_delayed(recorded) and not (place and call.failures != recorded.failures):
+            if not call.is_delayed(recorded) and not (place and recorded.follows_undone_failure):
                 asker.has_edits |= recorded.first_details != call.first_details
                 asker.unique_at = asker.unique_at if place else recorded.time
                 if passed:
@@ -91,7 +99,8 @@ class _Places:
                 return place, recorded
             if not passed:
                 # A later deploy may edit the prompt.
-                former = await call.recorded(f"{self._key}:{call.failures}:{call.time}")
+                undone = sum(each <= call.time for each in _retried_failures())
+                former = await call.recorded(f"{self._key}:{undone}:{call.time}")
             if any(
                 each.details == recorded.details or each.first_details == recorded.first_details
                 for each in (call, former)

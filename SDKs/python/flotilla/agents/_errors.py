@@ -42,13 +42,18 @@ def _name(kind: type) -> str:
     return f"{kind.__module__}.{kind.__qualname__}({','.join(base.__name__ for base in kind.__bases__)})"
 
 
+def _cut(text: str, size: int) -> str:
+    """A model reads the text, and must know that a part is missing."""
+    return text if len(text) <= size else f"{text[:size]}... ({len(text) - size} more characters)"
+
+
 def _small(value: object, default: object = None) -> Any:
     with contextlib.suppress(TypeError, ValueError):
         if len(text := json.dumps(value, allow_nan=False)) <= _MEMBER_MAX and not has_large_number(
             plain := json.loads(text)
         ):
             return well_formed(plain)
-    return value[:_MEMBER_MAX] if isinstance(value, str) else default
+    return _cut(value, _MEMBER_MAX) if isinstance(value, str) else default
 
 
 def _describe(problem: Exception) -> dict[str, Any]:
@@ -57,8 +62,8 @@ def _describe(problem: Exception) -> dict[str, Any]:
         return {"title": problem.title, "invalid": [[each["type"], list(each["loc"]), each["msg"]] for each in found]}
     described = {
         "classes": [_name(kind) for kind in type(problem).__mro__ if issubclass(kind, Exception)],
-        "args": _small(problem.args, [str(problem)[:_MEMBER_MAX]]),
-        "text": well_formed(str(problem)[:_TEXT_MAX]),
+        "args": _small(problem.args, [_cut(str(problem), _MEMBER_MAX)]),
+        "text": well_formed(_cut(str(problem), _TEXT_MAX)),
         "attributes": {name: _small(item) for name, item in vars(problem).items() if not name.startswith("__")},
     }
     # Retry policies and handlers read the status of an HTTP client's error.
