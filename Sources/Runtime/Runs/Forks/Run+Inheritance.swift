@@ -18,6 +18,12 @@ extension Run {
             case .added?, .bypassed?, .edited?, .shifted?, .drawn?, .ignoredMember?, .overtaken?, .overlapping?,
                 .postponed?, .unfinished?:
                 if step.recordedAt >= moment { return }
+            case .redone? where step.recordedAt >= moment:
+                // With the fingerprint, an earlier equal call of the fork would take this key.
+                var marker = step
+                marker.value = Array("true".utf8)
+                steps.insert(marker, for: key)
+                return
             default: break
             }
             steps.insert(step, for: key)

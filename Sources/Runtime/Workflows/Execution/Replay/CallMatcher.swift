@@ -77,8 +77,8 @@ struct CallMatcher {
     private(set) var retries: [(failedAt: Int64, retriedAt: Int64)] = []
     /// The steps that were recorded between such a failure and its retry, by name and in order.
     private var failedPath: [ByteText: ArraySlice<RecordKey>] = [:]
-    /// The steps that a retry has forgotten and no call has taken, with their fingerprints.
-    private var forgotten: [(key: RecordKey, fingerprint: UInt64)] = []
+    /// The fingerprints of the steps that a retry has forgotten and no call has taken.
+    private var forgotten: [RecordKey: UInt64] = [:]
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private(set) var takenByPosition:
@@ -112,8 +112,9 @@ struct CallMatcher {
         retries = markers.filter { $0.key.kind == .retried }.map {
             (Int64(clamping: $0.key.call.key.occurrence), $0.value)
         }
-        forgotten = markers.keys.filter { $0.kind == .redone }.sorted { $0.call.key < $1.call.key }
-            .compactMap { marker in run.forgottenFingerprint(of: marker.call.key).map { (marker.call, $0) } }
+        for marker in markers.keys where marker.kind == .redone {
+            forgotten[marker.call] = run.forgottenFingerprint(of: marker.call.key)
+        }
         hasAcceptedPassing = markers.contains { $0.key.kind == .passed && $0.value < run.replayBaseline }
         for (marker, time) in markers where marker.kind == .replaced && run.hasAccepted(pauseAt: time) {
             replaced.insert(marker.call)
@@ -171,9 +172,13 @@ struct CallMatcher {
         for (key, record) in unclaimed where record.fingerprint != 0 {
             records[record.fingerprint, default: []].append(key)
         }
+        // Each has the rank that it will have once it is redone, so that later replays choose alike.
+        for (key, fingerprint) in forgotten where fingerprint != 0 { records[fingerprint, default: []].append(key) }
         for (fingerprint, keys) in records where keys.count > 1 {
             let hasOneName = keys.allSatisfy { $0.key.name == keys[keys.startIndex].key.name }
-            func rank(_ key: RecordKey) -> (Int64, StepKey) { (hasOneName ? 0 : unclaimed[key]?.time ?? 0, key.key) }
+            func rank(_ key: RecordKey) -> (Int64, StepKey) {
+                (hasOneName ? 0 : unclaimed[key]?.time ?? .max, key.key)
+            }
             records[fingerprint] = keys.sorted { rank($0) < rank($1) }[...]
         }
         guard !retries.isEmpty else { return }
@@ -239,8 +244,7 @@ struct CallMatcher {
     /// A call without a fingerprint has taken a key.
     /// - Parameter stamp: is recorded in place of a fingerprint, until the call is closed.
     mutating func claim(_ key: RecordKey, stamp: UInt64? = nil) {
-        if hasRecords { unclaimed[key] = nil }
-        forgotten.removeAll { $0.key == key }
+        if hasRecords { (unclaimed[key], forgotten[key]) = (nil, nil) }
         if let stamp { open[key] = (stamp, nil) }
     }
 
@@ -249,13 +253,13 @@ struct CallMatcher {
     }
 
     mutating func first(_ fingerprint: UInt64) -> RecordKey? {
-        guard !unclaimed.isEmpty else {
+        guard !unclaimed.isEmpty || !forgotten.isEmpty else {
             // The replay is over, and the tables of a long history are large.
             if !records.isEmpty { (unclaimed, records) = ([:], [:]) }
             return nil
         }
         while let key = records[fingerprint]?.first {
-            if unclaimed[key] != nil { return key }
+            if unclaimed[key] != nil || forgotten[key] != nil { return key }
             records[fingerprint]?.removeFirst()
         }
         return nil
@@ -338,7 +342,7 @@ extension CallMatcher {
         } else {
             takenInserted.insert(key)
         }
-        forgotten.removeAll { $0.key == key }
+        if hasRecords { forgotten[key] = nil }
         ordinals[call] = Ordinals(next: ordinal + 1, open: (ordinals[call]?.open ?? 0) + 1)
         open[key] = (fingerprint, call)
         guard hasRecords, let record = unclaimed.removeValue(forKey: key), record.fingerprint != 0,
@@ -357,8 +361,8 @@ extension CallMatcher {
         let position = replay.ofWaits
         var key = RecordKey(.step, cursor)
         if unclaimed[key]?.fingerprint == 0 || has(.positional, key) { return .take(cursor) }
-        if let equal = first(fingerprint) ?? forgotten.first(where: { $0.fingerprint == fingerprint })?.key {
-            // A redone step's outcome must move every replay past its retry, or later writes would take other records.
+        if let equal = first(fingerprint) {
+            // The position ignores a record that is ahead, but a redone step must move each replay past its retry.
             let isAhead =
                 equal.key.name == cursor.name && equal.key.occurrence > cursor.occurrence && unclaimed[key] != nil
                 && !has(.redone, equal)

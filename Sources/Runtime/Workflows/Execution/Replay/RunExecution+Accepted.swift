@@ -24,7 +24,7 @@ extension RunExecution {
     /// Whether an operator has accepted the history after the latest delivered outcome.
     var isAccepted: Bool { recorded.replayBaseline > state.withLock { $0.scheduler.waitedUntil } }
 
-    /// The times of the failures that operators have retried, in the order of those retries. It omits one that no record follows.
+    /// The times of the failures that have a `retried` marker, in the order of their retries.
     package var retriedFailures: [Int64] {
         state.withLock { $0.matcher.retries }.sorted { $0.retriedAt < $1.retriedAt }.map(\.failedAt)
     }

@@ -90,6 +90,35 @@ import Testing
         #expect(world.effects == ["load failed", "ann", "bob", "cy", "load", "ann"])
     }
 
+    @Test("the equal calls after a redone one keep their results, also in a later replay")
+    func equalCalls() async throws {
+        let workflow = Semantics.workflow { context in
+            var (tickets, failures) = ([Int](), [any Error]())
+            for _ in 0..<3 {
+                var call = StepCall(hosted: "ticket", key: nil, policy: nil, runs: .atLeastOnce)
+                call.arguments = Array("[]".utf8)
+                do {
+                    let ticket = try await context.step(call) { _ in
+                        world.add("ticket")
+                        guard world.effects.count > 1 else { throw Semantics.Declined() }
+                        return world.effects.count
+                    }
+                    tickets.append(ticket)
+                } catch { failures.append(error) }
+            }
+            if let first = failures.first { throw first }
+            world.add("\(tickets)")
+            try await context.sleep(for: .seconds(20))
+        }
+        try await Semantics.play(workflow) { simulation in
+            try await simulation.control("run", .retry)
+            #expect(try await simulation.status() == .running)
+            try await simulation.redeploy()
+            #expect(try await simulation.status(after: 30) == .completed)
+        }
+        #expect(world.effects == ["ticket", "ticket", "ticket", "ticket", "[4, 2, 3]", "[4, 2, 3]"])
+    }
+
     @Test("a retry after compensation is refused with a fork command that starts the scope over")
     func compensated() async throws {
         let workflow = Semantics.workflow { context in
