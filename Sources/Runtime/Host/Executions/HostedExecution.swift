@@ -113,7 +113,7 @@ final class HostedExecution: Sendable {
         facts["headers"] = headers
         if execution.hasUndescribedSteps { facts["hasUndescribedSteps"] = true }
         if case let times = execution.retriedFailures, !times.isEmpty {
-            facts["retriedFailures"] = .array(times.map(JSONValue.integer))
+            facts["retriedFailures"] = .array(times.map { .integer(Self.turnTime($0)) })
         }
         if execution.isDryRun { facts["isDryRun"] = true }
         return .object(facts)
@@ -216,11 +216,13 @@ extension HostedExecution: ForeignFunction {
         return .advanced
     }
 
+    /// An exported history has the start of its run in microseconds.
+    private static func turnTime(_ time: Int64) -> Int64 { time / 1_000 * 1_000 }
+
     private func openTurn() {
         var flags: Frame.Flags = execution.isReplaying ? .replaying : []
         if context.shouldContinueAsNew { flags.insert(.longHistory) }
-        // An exported history has the start of its run in microseconds.
-        let time = withUnsafeBytes(of: (execution.deliveredTime / 1_000 * 1_000).littleEndian) { Array($0) }
+        let time = withUnsafeBytes(of: Self.turnTime(execution.deliveredTime).littleEndian) { Array($0) }
         state.withLock { state in
             guard !state.hasReturned, !state.isOver else {
                 state.outbox = []
