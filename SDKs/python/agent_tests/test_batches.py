@@ -227,6 +227,36 @@ async def test_a_handled_failure_does_not_hide_the_retry_of_another_with_its_nam
     assert await batch.retried() == SERVED
 
 
+async def test_a_prompt_may_be_edited_between_two_retries():
+    @flotilla.step
+    async def check(what: str) -> None:
+        if what in outages:
+            outages.remove(what)
+            raise ConnectionError
+
+    @flotilla.workflow
+    async def shop() -> None:
+        failures = []
+        for name in NAMES:
+            try:
+                await check(f"before {name}")
+                await batch.ask("send", Customer(name, []))
+                await check(f"after {name}")
+            except flotilla.StepFailed as failure:
+                failures.append(failure)
+        if failures:
+            raise failures[0]
+
+    batch, outages = Batch("pydantic-ai"), {"before ann", "after bob"}
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        await batch.settle(run := await node.start(shop), False)
+        for batch.prompt in "Be brief.", "Be kind.":
+            await run.retry()
+            await batch.settle(run, True)
+        await run.result()
+    assert batch.sent == SERVED
+
+
 async def test_one_object_may_describe_each_customer_in_turn():
     async def ask(script: str, customer: Customer) -> str:
         vars(own := shared.setdefault(id(customer.log), (customer.log, Customer("", [])))[1]).update(name=customer.name)

@@ -189,8 +189,8 @@ async def request_model(
     recorded = await record("model", request, options, (own, place), response="".join(calls[:1]))
     if recorded["place"][0] == own and recorded["place"][1] != place:
         await required("an agent").pause_and_wait(
-            f"a model request of '{asker}' would get the answer to another one with the same messages; "
-            "fork the run from an earlier step"
+            f"a model request of '{asker}' would get the answer to another one with the same messages, "
+            "so the run can continue only in a fork from an earlier step"
         )
     # Outside strict mode, a request with other messages takes the record at its position.
     if recorded["asker"] != asker:
@@ -209,6 +209,13 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
     async def large_changes() -> dict[str, Any]:
         return latest()
 
+    async def check_response(recorded: str | None) -> None:
+        if response and recorded and recorded != response:
+            await execution.pause_and_wait(
+                f"step '{name}' would get an outcome that was recorded for another response of a model, "
+                "so the run can continue only in a fork from an earlier step"
+            )
+
     async def attempt() -> dict[str, Any]:
         nonlocal latest
         latest = recorded = changes.begin()
@@ -225,7 +232,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
                 raise
             if not (changed := recorded()) and _error_classes.is_registered(problem):
                 raise
-            raise CallFailed(problem, changed) from problem
+            raise CallFailed(problem, changed, response) from problem
         # A model or a tool may return any number, and the engine refuses some.
         outcome = {"json": json.dumps(result)} if has_large_number(result) else {"result": result}
         outcome |= {"response": response} if response else {}
@@ -237,6 +244,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
     except (StepFailed, CallFailed) as failure:
         cause = failure.cause if isinstance(failure, StepFailed) else failure
         if isinstance(cause, CallFailed) and cause.raised is not None:
+            await check_response(cause.response)
             if (changed := cause.changes) is None:
                 changed = await _call.options(name=f"context:{name}")(large_changes, identity)
             changes.apply(changed)
@@ -248,11 +256,7 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
         elif cause is None or isinstance(cause, FlotillaError | CallFailed):
             raise
         raise cause from failure
-    if response and outcome.get("response", response) != response:
-        await execution.pause_and_wait(
-            f"step '{name}' would get a result that was recorded for another response of a model; "
-            "fork the run from an earlier step"
-        )
+    await check_response(outcome.get("response"))
     changes.apply(outcome.get("changes", {}))
     return json.loads(outcome["json"]) if "json" in outcome else outcome["result"]
 

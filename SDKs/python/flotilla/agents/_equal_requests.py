@@ -35,6 +35,9 @@ class _Call:
     async def recorded(self, key: str, use: int | None = None) -> "_Call":
         return _Call(*await decisions().fixed(key, dataclasses.astuple(self), use))
 
+    def equals(self, other: "_Call") -> bool:
+        return self.details == other.details or self.first_details == other.first_details
+
     @property
     def follows_undone_failure(self) -> bool:
         return any(each <= self.time for each in _retried_failures()[self.retries :])
@@ -69,11 +72,11 @@ class _Places:
         #: The details of the records that requests with other details have taken.
         self._given_away = set[str]()
 
-    async def take(self, call: _Call) -> int:
+    async def take(self, call: _Call, context: str) -> int:
         async with self._lock:
             passed: list[int] = []
             try:
-                place, recorded = await self._search(call, passed)
+                place, recorded = await self._search(call, context, passed)
             finally:
                 self._skipped = passed + self._skipped
         if call.details in self._given_away and recorded.details != call.details:
@@ -85,7 +88,7 @@ class _Places:
             self._given_away.add(recorded.details)
         return place
 
-    async def _search(self, call: _Call, passed: list[int]) -> tuple[int, _Call]:
+    async def _search(self, call: _Call, context: str, passed: list[int]) -> tuple[int, _Call]:
         asker, former = self._asker, call
         while True:
             place = self._skipped.pop(0) if self._skipped else next(self._unseen)
@@ -99,12 +102,14 @@ class _Places:
                 return place, recorded
             if not passed:
                 # A later deploy may edit the prompt.
-                undone = sum(each <= call.time for each in _retried_failures())
-                former = await call.recorded(f"{self._key}:{undone}:{call.time}")
-            if any(
-                each.details == recorded.details or each.first_details == recorded.first_details
-                for each in (call, former)
-            ):
+                former = await call.recorded(f"{self._key}:{call.time}:{context}")
+            if call.equals(recorded):
+                return place, recorded
+            if former.equals(recorded):
+                asker.has_edits = True
+                # Another retry may have put another customer's request at this time.
+                if former.follows_undone_failure:
+                    asker.doubt("get the recorded answer", _EDITED, f"not {_OTHER}")
                 return place, recorded
             # If the redone work had messages of its own, this request is hardly a part of it.
             if asker.has_edits or asker.unique_at > recorded.time:
@@ -125,7 +130,7 @@ async def place_of(name: str, key: str, prompt: object, context: Any) -> int:
     firsts = {member: _first(members[member], content) for member, content in contents.items()}
     asker = local(("asker", name), lambda: _Asker(name or "a model"))
     call = _Call(digest([prompt, contents]), digest([prompt, firsts]))
-    return await local(("places", key), lambda: _Places(asker, key)).take(call)
+    return await local(("places", key), lambda: _Places(asker, key)).take(call, digest(firsts))
 
 
 async def check_captures(tool: str, key: str, function: object) -> None:

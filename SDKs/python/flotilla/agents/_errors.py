@@ -25,9 +25,9 @@ _CHANGES_MAX = 16_000
 class CallFailed(Exception):
     """The recorded form of the exception that it is raised from."""
 
-    def __init__(self, problem: Exception, changes: dict[str, Any]) -> None:
-        super().__init__(f"{type(problem).__name__}: {problem}"[:_MEMBER_MAX])
-        self.raised = _describe(problem)
+    def __init__(self, problem: Exception, changes: dict[str, Any], response: str) -> None:
+        super().__init__(_cut(f"{type(problem).__name__}: {problem}", _MEMBER_MAX))
+        self.raised, self.response = _describe(problem), response
         #: None stands for changes that are too large for a failure.
         self.changes = changes if len(json.dumps(changes)) <= _CHANGES_MAX else None
 
