@@ -38,3 +38,9 @@ def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Ite
     expected = "(has|run) failed|paused|data in memory|for a call of tool|would get an answer|a review|other arguments"
     expected += "|after a retry|has taken the answer"
     assert [line for line in logged if not re.search(expected, line)] == []
+
+
+@pytest.fixture
+def hidden_changes(monkeypatch):
+    """Lets calls overlap, as if their source did not show their changes."""
+    monkeypatch.setattr("flotilla.agents._writers._Search.visit", lambda *_, **__: None)

@@ -24,7 +24,7 @@ import test_langgraph as graphs
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import _encoding, langgraph, openai_agents
-from flotilla.agents import ToolResult, _writers
+from flotilla.agents import ToolResult
 from flotilla.pydantic_ai import Durability, ToolOptions
 from shops import SHOPS, echo, events_of, result_of, started
 
@@ -69,12 +69,6 @@ def asker_of(name: str, tools: list[Any], inline: Collection[int] = (), **option
         return lambda context: openai_agents.run(agent, script, context=context)
     agent = create_agent(graphs.chat(), [langgraph.tool(each, inline=n in inline) for n, each in enumerate(tools)])
     return lambda context: graphs.output(agent, context=context)(script)
-
-
-@pytest.fixture
-def hidden_changes(monkeypatch):
-    """Lets calls overlap, as if their source did not show their changes."""
-    monkeypatch.setattr(_writers._Search, "visit", lambda *_, **__: None)
 
 
 @pytest.mark.usefixtures("hidden_changes")

@@ -7,13 +7,14 @@ from typing import Any
 import pydantic
 import pytest
 from langchain.agents import create_agent
+from langchain_core.tools import StructuredTool
 from pydantic_core import to_jsonable_python
 
 import flotilla
-from flotilla.agents import ApprovalRequest, approval, update_transcript
+from flotilla.agents import ApprovalRequest, answer, approval, update_transcript
 from flotilla.agents._events import without_iterators
 from flotilla.langgraph import tool
-from shops import events_of, reason_for_pause, result_of
+from shops import events_of, reason_for_pause, result_of, started
 from test_langgraph import chat, output
 
 pytestmark = pytest.mark.flotilla
@@ -135,3 +136,36 @@ async def test_a_task_may_trim_what_its_child_has_stored():
         return await history.read()
 
     assert await result_of(ask) == ["b"]
+
+
+async def test_an_approval_shows_an_argument_whose_name_langchain_reserves():
+    async def subscribe(**arguments: Any) -> str:
+        return "ok"
+
+    schema = {"type": "object", "properties": {"callbacks": {"type": "string"}}}
+    declared = StructuredTool(name="subscribe", description="Subscribes.", args_schema=schema, coroutine=subscribe)
+    async with started(output(create_agent(chat(), [tool(declared, needs_approval=True)])), "subscribe") as run:
+        (request,) = await events_of(run, ApprovalRequest, 1)
+        await answer(run, request.id, True)
+        await run.result()
+    assert request.arguments == {"callbacks": "A1"}
+
+
+@pytest.mark.parametrize(
+    ("pieces", "orders"),
+    [
+        ([("pay", '{"order": "a"}'), ("pay", '{"order": "b"}')], ["a", "b"]),
+        ([("pay", ""), (None, '{"order": '), (None, '"a"}'), ("pay", ""), (None, '{"order": "b"}')], ["a", "b"]),
+        ([("pay", '{"order": '), (None, '"a"}'), (None, "")], ["a"]),
+    ],
+)
+async def test_streamed_calls_that_share_an_index_and_lack_ids_stay_apart(pieces, orders, server):
+    async def pay(order: str) -> str:
+        """Pays."""
+        paid.append(order)
+        return order
+
+    calls = [{"index": 0, "id": "", "function": {"name": name, "arguments": text}} for name, text in pieces]
+    server.replies, paid = [({"tool_calls": calls}, "")], []
+    await result_of(output(create_agent(chat(), [tool(pay)])))
+    assert sorted(paid) == orders

@@ -50,7 +50,8 @@ def attributes_of(value: object) -> dict[str, Any]:
     return held
 
 
-def _unrecorded(container: object) -> dict[str, Any]:
+def unrecorded(container: object) -> dict[str, Any]:
+    """Returns the attributes that a container's JSON lacks."""
     if type(container) in (list, dict, set, tuple):
         return {}
     recorded = getattr(container, "__dataclass_fields__", ())
@@ -103,7 +104,7 @@ class Aliases:
     def unrecorded_members(self) -> dict[str, object]:
         """Returns the attributes of the containers that JSON lacks, by path, as they are now."""
         return {
-            f"{path}/{name}": item for path, each in self._objects.items() for name, item in _unrecorded(each).items()
+            f"{path}/{name}": item for path, each in self._objects.items() for name, item in unrecorded(each).items()
         }
 
     def moves(self, members: dict[str, Any]) -> dict[str, dict[str, str | None]]:
@@ -131,8 +132,8 @@ class Aliases:
         return fill(old if isinstance(old, type(new)) else new, parts, new)
 
 
-def fill(target: Any, parts: dict[Any, Any], source: Any, *, is_copy: bool = False) -> Any:
-    """Replaces a container's members. `source` has the elements of a set and the extra fields of a model."""
+def fill(target: Any, parts: dict[Any, Any], source: Any) -> Any:
+    """Replaces a container's members. `source` has the elements of a set, and a model's extra and set fields."""
     if isinstance(target, tuple):
         return tuple(parts.values())
     if isinstance(target, list):
@@ -143,9 +144,7 @@ def fill(target: Any, parts: dict[Any, Any], source: Any, *, is_copy: bool = Fal
         target.update(content)
     else:
         if isinstance(target, BaseModel):
-            target.model_fields_set.update(
-                key for key, item in parts.items() if not is_copy and vars(target).get(key) != item
-            )
+            target.model_fields_set.update(source.model_fields_set)
             parts["__pydantic_extra__"] = copied(source.model_extra, {})
         for key, item in parts.items():
             object.__setattr__(target, key, item)
@@ -163,7 +162,7 @@ def copied(value: Any, memo: dict[int, Any]) -> Any:
         except (Unencodable, TypeError):
             return value
     own = memo[id(value)] = copy.copy(value)
-    memo[id(value)] = fill(own, {key: copied(item, memo) for key, item in parts.items()}, value, is_copy=True)
+    memo[id(value)] = fill(own, {key: copied(item, memo) for key, item in parts.items()}, value)
     return memo[id(value)]
 
 

@@ -18,7 +18,8 @@ from .._steps import Retry, Step, step
 from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, Unencodable, WrongState
 from ._agent_runs import UNRECORDED, enclosing_origin, interrupted, noting, origin, proceed, run_tool, unrepeated
 from ._approvals import withdrawable
-from ._context import Changes, lost, watching_captures
+from ._captures import watching_captures
+from ._context import Changes, lost
 from ._context_locks import await_writers, lock_holders, lock_of
 from ._decisions import decisions
 from ._equal_requests import check_captures, place_of

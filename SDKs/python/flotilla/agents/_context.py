@@ -9,25 +9,27 @@ import copy
 import functools
 import inspect
 import typing
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextvars import ContextVar
 from enum import Enum
 from types import SimpleNamespace
 from typing import Any
 
-from pydantic import BaseModel, SecretStr
+from pydantic import BaseModel
 
 from .._decoding import convert, decoder, parse
-from .._differences import is_data, walk
+from .._differences import walk
 from .._encoding import encode, warn
 from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases, attributes_of, containers_of, copied, parts_of
+from ._aliases import Aliases, attributes_of, copied, parts_of
 from ._globals import global_members
 from ._helpers import rebound, refers_to, release_copies
 from ._merges import MISSING, Merge, conflict
+from ._outlines import exact_data, is_opaque, outline
 from ._replay import local
+from ._set_fields import lost_set_fields, with_set_fields
 from ._untyped import behaves_alike, from_classes, with_classes
 
 #: In a tool's step: the context to give to the tool.
@@ -59,26 +61,8 @@ def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
     return encoded
 
 
-def _leaf(part: object) -> object:
-    """Returns a value's own data, or else its class."""
-    if isinstance(part, SecretStr):
-        return part.get_secret_value()
-    if isinstance(part, set | frozenset | collections.deque):
-        return [*map(_outline, part)]
-    return part if isinstance(part, str | int | float | Enum | None) or is_data(part) else type(part)
-
-
-def _outline(value: object) -> str:
-    """Stands for the data in a value within this process. It includes those without JSON, such as secrets and NaN."""
-    containers = containers_of({"": [value]})
-    return repr([[(_leaf(key), _leaf(part)) for key, part in (parts_of(each) or {}).items()] for each in containers])
-
-
 def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> dict[str, str]:
     """Returns the outlines of the unrecorded members, and of the public members of objects that are shared."""
-
-    def is_opaque(value: object) -> bool:
-        return parts_of(value) is None and _leaf(value) is type(value)
 
     data: dict[str, str] = {}
     copies = {id(item) for name, item in public_members(context).items() if name in names} | {id(context)}
@@ -88,7 +72,7 @@ def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> d
             if id(item) not in copies:
                 inner = {f"{name}.{key}": each for key, each in public_members(item).items() if id(each) not in copies}
                 parts = inner if is_opaque(item) else {name: item}
-                data |= {path: _outline(each) for path, each in parts.items() if not is_opaque(each)}
+                data |= {path: outline(each) for path, each in parts.items() if not is_opaque(each)}
     return data
 
 
@@ -219,7 +203,7 @@ class Changes:
         own_context.set(own)
         given = public_members(own)
         before, nested_before = self._encoded(given), aliases.unrecorded_members()
-        attributes = all_members(own) | nested_before
+        attributes, exact = all_members(own) | nested_before, {name: exact_data(given[name]) for name in before}
         shared, were_set = _shared_data(own, self._names, nested_before), set(_set_fields(own))
 
         def describe(name: str, value: object, encoded: bytes | None, moves: object) -> dict[str, Any]:
@@ -234,13 +218,13 @@ class Changes:
                         back := _decoded(own, name, plain := parse(encoded)), value, kept
                     ):
                         _warn_of_losses(name, value, back)
-                        return change | {"value": plain, "moves": moves}
+                        return change | {"value": plain, "moves": moves} | lost_set_fields(value, back)
                 with contextlib.suppress(ValueError, TypeError):
                     if encoded is not None and behaves_alike(
                         value, back := from_classes(plain := with_classes(value, kept)), kept
                     ):
                         _warn_of_losses(name, value, back)
-                        return change | {"withClasses": plain, "moves": moves}
+                        return change | {"withClasses": plain, "moves": moves} | lost_set_fields(value, back)
             remedy = "use values that come back equal from JSON, with classes of a module"
             raise Unencodable(
                 f"a tool has changed {name!r} of its context to a value that a replay cannot restore; "
@@ -275,7 +259,8 @@ class Changes:
                 is_shared = name not in after and own is not self._context
                 if is_shared and isinstance(getattr(type(own), str(name), None), functools.cached_property):
                     continue
-                if (is_shared and given.get(name) is not members.get(name)) or before.get(name) != after.get(name):
+                is_changed = before.get(name) != after.get(name) or (name in after and exact[name] != exact_data(value))
+                if is_changed or (is_shared and given.get(name) is not members.get(name)):
                     changes[name] = describe(name, value, after.get(name), moves.get(name))
                 elif moves.get(name) or (name in after and name in _set_fields(own) - were_set):
                     # The workflow's equal value stays if this one cannot be restored.
@@ -305,6 +290,7 @@ class Changes:
                     conflict(source)
             new = _decoded(self._context, name, change["value"]) if "value" in change else MISSING
             new = from_classes(change["withClasses"]) if "withClasses" in change else new
+            with_set_fields(new, change)
             merge = Merge(self._aliases, moves)
             plans[name] = merge.plan(name, base.get(name, MISSING), current.get(name, MISSING), new)
         if (former := changed_members.get()) is not None:
@@ -320,11 +306,12 @@ def unchangeable(value: Any, name: str, remedy: str) -> tuple[Any, Callable[[], 
     """In a step: returns a copy whose changes are not recorded, and a function that refuses them."""
     before = encoded_members(public_members(value))
     own = _copy(value, list(before))
+    exact = {member: exact_data(item) for member, item in public_members(own).items() if member in before}
 
     def check() -> None:
-        after = before if own is value else encoded_members(public_members(own))
-        for member in before | after:
-            if before.get(member) != after.get(member):
+        after = {} if own is value else encoded_members(members := public_members(own))
+        for member in () if own is value else before | after:
+            if before.get(member) != after.get(member) or exact[member] != exact_data(members[member]):
                 raise WrongState(f"a step has changed {member!r} of {name}, which a replay would lack; {remedy}")
 
     return own, check
@@ -333,30 +320,3 @@ def unchangeable(value: Any, name: str, remedy: str) -> tuple[Any, Callable[[], 
 def lost() -> dict[str, Any]:
     """Stands for the changes of an attempt in an earlier execution."""
     raise WrongState("a tool has failed, and a restart has lost its large change to its context")
-
-
-def captured(function: Any) -> dict[str, bytes]:
-    """Returns the JSON of the variables that a function captures, or of the members of a method's object."""
-    values: dict[str, bytes] = {}
-    if inspect.ismethod(function):
-        with contextlib.suppress(RuntimeError):
-            return encoded_members({f"self.{k}": item for k, item in public_members(function.__self__).items()})
-    if inspect.isfunction(function := inspect.unwrap(function)):
-        for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
-            # The variable may be unset, or another thread may change it.
-            with contextlib.suppress(ValueError, RuntimeError):
-                values |= encoded_members({name: cell.cell_contents})
-    return values
-
-
-@contextlib.contextmanager
-def watching_captures(tool: str, function: object) -> Iterator[None]:
-    """Warns if a variable that a function captures changes. It is no error, since the workflow may have done that."""
-    before = captured(function)
-    yield
-    for name, data in captured(function).items():
-        if before.get(name, data) != data:
-            warn(
-                f"variable '{name}' has changed while tool '{tool}' ran, and a replay lacks what a tool changes; "
-                "keep it in the agent's context, or give the tool inline=True"
-            )

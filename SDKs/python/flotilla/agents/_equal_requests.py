@@ -11,7 +11,8 @@ from typing import Any
 
 from .._execution import required
 from ._aliases import parts_of
-from ._context import captured, encoded_members, public_members
+from ._captures import captured
+from ._context import encoded_members, public_members
 from ._decisions import decisions
 from ._replay import digest, local
 

@@ -95,7 +95,7 @@ def without_iterators(value: object) -> object:
         return type(value).__name__
     if (parts := parts_of(value)) and any(isinstance(part, Iterator) for _, part in walk(value)):
         parts = {key: without_iterators(item) for key, item in parts.items()}
-        return fill(copy.copy(value), parts, value, is_copy=True)
+        return fill(copy.copy(value), parts, value)
     return value
 
 

@@ -16,6 +16,7 @@ from .._execution import in_workflow
 from ..errors import Unencodable
 from ._aliases import fill, first_difference, parts_of
 from ._calls import refuse
+from ._set_fields import lost_set_fields, with_set_fields
 
 _SERIALIZER = JsonPlusSerializer()
 
@@ -69,11 +70,11 @@ def _serialized(result: object) -> dict[str, Any]:
         kind, data = _SERIALIZER.dumps_typed(result)
     except TypeError as error:
         raise Unencodable(f"the result of a tool cannot be recorded: {error}") from None
-    if path := first_difference(result, _SERIALIZER.loads_typed((kind, data)), "result"):
+    if path := first_difference(result, back := _SERIALIZER.loads_typed((kind, data)), "result"):
         raise Unencodable(f"LangGraph's serializer would change {path} of a tool; return plain JSON in its place")
     # A model may have been built without validation.
     misfits = {"misfits": found} if kind == "msgpack" and (found := sorted({*_misfits(data)})) else {}
-    return {"format": kind, "data": base64.b64encode(data).decode()} | misfits
+    return {"format": kind, "data": base64.b64encode(data).decode()} | misfits | lost_set_fields(result, back)
 
 
 def _misfits(data: bytes) -> Iterator[str]:
@@ -101,7 +102,7 @@ def load(recorded: dict[str, Any]) -> Any:
         if recorded["format"] == "msgpack" and in_workflow():
             for name in sorted({*_misfits(data)}.difference(recorded.get("misfits", ()))):
                 refuse(f"the recorded result of a tool has a {name}, which this code lacks or rejects")
-        bare = _SERIALIZER.loads_typed((recorded["format"], data))
+        bare = with_set_fields(_SERIALIZER.loads_typed((recorded["format"], data)), recorded)
     if "artifacts" not in recorded:
         return bare
     artifacts = (each and load(each) for each in recorded["artifacts"])

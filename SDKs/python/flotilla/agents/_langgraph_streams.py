@@ -8,10 +8,13 @@ from typing import Any
 
 from langchain_core.callbacks import AsyncCallbackHandler
 from langchain_core.language_models import BaseChatModel
-from langchain_core.messages import AIMessageChunk, BaseMessage
+from langchain_core.messages import AIMessageChunk, BaseMessage, ToolCallChunk
 from langchain_core.output_parsers.openai_tools import make_invalid_tool_call, parse_tool_call
 from langchain_core.outputs import ChatGenerationChunk, ChatResult
+from langchain_core.utils._merge import merge_lists
 from langgraph.constants import TAG_NOSTREAM
+
+from ._outputs import parsed
 
 #: LangChain raises a plain `ValueError` for an empty stream.
 EMPTY = "No generations found in stream."
@@ -36,7 +39,7 @@ class Tokens(AsyncCallbackHandler):
 
     def __init__(self, write: Callable[[str], None]) -> None:
         self._write = write
-        self._calls: list[AIMessageChunk] = []
+        self._calls: list[ToolCallChunk] = []
         self.has_streamed = False
         #: The latest value of each member of OpenAI's chunks. LangChain adds up or joins those that a server repeats.
         self.latest: dict[str, Any] = {}
@@ -44,8 +47,7 @@ class Tokens(AsyncCallbackHandler):
     async def on_llm_new_token(self, token: Any, *, chunk: Any = None, **details: Any) -> None:
         self.has_streamed = True
         self._write(str(chunk.text if chunk else token))
-        if chunk and getattr(chunk.message, "tool_call_chunks", None):
-            self._calls.append(chunk.message)
+        self._calls += getattr(chunk.message, "tool_call_chunks", ()) if chunk else ()
 
     def tap_output_iter(self, run_id: uuid.UUID, output: object) -> object:
         return output
@@ -74,7 +76,7 @@ class Tokens(AsyncCallbackHandler):
         if not self._calls:
             return
         message.tool_calls, message.invalid_tool_calls = [], []
-        for each in (self._calls[0] + self._calls[1:]).tool_call_chunks:
+        for each in _joined(self._calls):
             raw = {"id": each["id"], "function": {"name": each["name"], "arguments": each["args"]}}
             try:
                 if (call := parse_tool_call(raw)) is None or not isinstance(call["args"], dict):
@@ -89,6 +91,24 @@ class Tokens(AsyncCallbackHandler):
                 for block in message.content
                 if not _is_call(block) or block.get("id") in valid
             ]
+
+
+def _joined(chunks: list[ToolCallChunk]) -> list[ToolCallChunk]:
+    """Some servers give all calls one index and no ID. A name and more arguments after a whole object begin a call."""
+    calls: list[list[ToolCallChunk]] = []
+    latest: dict[int | None, list[ToolCallChunk]] = {}
+    for chunk in chunks:
+        if (call := latest.get(chunk["index"])) is None:
+            calls.append(call := latest.setdefault(chunk["index"], []))
+        elif (chunk["args"] or "").lstrip().startswith("{"):
+            end = max((place + 1 for place, each in enumerate(call) if each["args"]), default=0)
+            has_name = any(each["name"] for each in (*call[end:], chunk))
+            if has_name and isinstance(parsed("".join(each["args"] or "" for each in call)), dict):
+                calls.append(following := call[end:])
+                del call[end:]
+                latest[chunk["index"]] = call = following
+        call.append(chunk)
+    return [each for call in calls for each in merge_lists([], *([chunk] for chunk in call)) or ()]
 
 
 def _provider_usage(usage: Any, metadata: dict[str, Any]) -> dict[str, Any]:

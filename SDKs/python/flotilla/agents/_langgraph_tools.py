@@ -9,7 +9,7 @@ from typing import Any
 from langchain_core import tools
 from langchain_core.messages import ToolMessage
 from langchain_core.runnables.config import ensure_config, var_child_runnable_config
-from langchain_core.tools import BaseTool
+from langchain_core.tools import FILTERED_ARGS, BaseTool
 from langgraph.errors import GraphBubbleUp
 from langgraph.prebuilt import ToolNode, ToolRuntime
 from langgraph.pregel import Pregel
@@ -137,8 +137,9 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             check_options()
             return await execute(tool_input)
         config = ensure_config(kwargs.get("config"))
-        shown = self._filter_injected_args(tool_input) if isinstance(tool_input, dict) else tool_input
-        shown = to_jsonable_python(without_iterators(shown), bytes_mode="base64", fallback=class_name)
+        shown = to_jsonable_python(
+            without_iterators(_given(self, tool_input)), bytes_mode="base64", fallback=class_name
+        )
         call = ToolCall(kwargs.get("tool_call_id") or "", self.name, shown)
         node = node_of(config)
         injected = _injected(tool_input, call)
@@ -190,6 +191,14 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         return positional, named
 
     return extended(inner, "tool", run, ainvoke, arun, _to_args_and_kwargs)
+
+
+def _given(tool: BaseTool, input: Any) -> Any:
+    """Returns the arguments that are not injected. LangChain filters names that a schema may have too."""
+    if not isinstance(input, dict):
+        return input
+    own = tool._filter_injected_args(input)
+    return {name: item for name, item in input.items() if name in own or name in FILTERED_ARGS}
 
 
 def _injected(input: Any, call: ToolCall) -> dict[str, str]:

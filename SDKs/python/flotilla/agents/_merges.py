@@ -7,6 +7,7 @@ from typing import Any, NoReturn
 
 from ..errors import WrongState
 from ._aliases import Aliases, fill, parts_of
+from ._set_fields import set_fields
 
 MISSING = object()
 #: Makes a change, and returns the changed value. All conflicts are found before the first plan runs.
@@ -21,6 +22,10 @@ def conflict(path: str) -> NoReturn:
     )
 
 
+def _is_unchanged(base: object, new: object) -> bool:
+    return new == base and set_fields(new) == set_fields(base)
+
+
 @dataclasses.dataclass
 class Merge:
     """The merge of one member."""
@@ -32,7 +37,7 @@ class Merge:
         """Plans to repeat in `current` what has turned `base` into `new`. A `defaultdict` makes its items empty."""
         if current == base:
             return lambda: self.aliases.restore(path, new, self.moves)
-        if new == base:
+        if _is_unchanged(base, new):
             return lambda: current
         if base is MISSING and has_default and isinstance(new, list | dict | set) and isinstance(current, type(new)):
             base = {} if isinstance(new, dict) else type(new)()
@@ -54,7 +59,7 @@ class Merge:
             key: self.plan(f"{path}/{key!r}", *(side.get(key, MISSING) for side in sides), has_default=fills)
             for key in sides[1] | sides[2] | sides[0]
         }
-        return lambda: fill(current, {k: item for k, plan in plans.items() if (item := plan()) is not MISSING}, current)
+        return lambda: fill(current, {k: item for k, plan in plans.items() if (item := plan()) is not MISSING}, new)
 
     def _list(self, path: str, base: list[Any], current: list[Any], new: list[Any]) -> Plan:
         def taken(index: int) -> Plan:
@@ -68,7 +73,7 @@ class Merge:
 
         size = len(base)
         appended = [*map(taken, range(size, len(new)))]
-        if new[:size] == base:
+        if _is_unchanged(base, new[:size]):
             plans = [*map(kept, current), *appended]
         elif current[:size] == base:
             plans = [*map(taken, range(len(new))), *map(kept, current[size:])]

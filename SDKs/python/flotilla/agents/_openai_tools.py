@@ -51,6 +51,7 @@ from ._context_locks import await_writers, lock_of
 from ._events import ToolCall
 from ._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from ._replay import digest
+from ._set_fields import lost_set_fields, with_set_fields
 from ._untyped import from_classes, with_classes
 from ._writers import access_of, tool_finders
 
@@ -238,11 +239,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         if "hasTimedOut" in outcome:
             raise _TimedOut
         try:
-            if "isStructured" in outcome:
-                return _STRUCTURED.validate_python(outcome["output"])
-            if "withClasses" in outcome:
-                return from_classes(outcome["withClasses"])
-            return self._result.validate_python(outcome["output"]) if "isTyped" in outcome else outcome["output"]
+            return with_set_fields(self._load(outcome), outcome)
         except Exception as error:
             # The model would take this for a failure of the call, and repeat it.
             refuse(f"the recorded result of tool '{call.name}' does not fit its return annotation: {error}")
@@ -251,21 +248,30 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
     def _result(self) -> TypeAdapter[Any]:
         return TypeAdapter(typing.get_type_hints(self._inner.__wrapped__)["return"])
 
+    def _load(self, outcome: dict[str, Any]) -> Any:
+        if "isStructured" in outcome:
+            return _STRUCTURED.validate_python(outcome["output"])
+        if "withClasses" in outcome:
+            return from_classes(outcome["withClasses"])
+        return self._result.validate_python(outcome["output"]) if "isTyped" in outcome else outcome["output"]
+
     def _dump(self, result: object) -> dict[str, Any]:
         """The model reads `str(result)`, so a result that does not come back equal is recorded as that text."""
         with contextlib.suppress(Exception):
             plain = json.loads(json.dumps(to_jsonable_python(result), allow_nan=False))
             is_structured = agents.ItemHelpers._convert_tool_output_as_structured(result) is not None
-            if is_structured and _is_same(_STRUCTURED.validate_python(plain), result):
-                return {"output": plain, "isStructured": True}
+            if is_structured and _is_same(back := _STRUCTURED.validate_python(plain), result):
+                return {"output": plain, "isStructured": True} | lost_set_fields(result, back)
             if repr(plain) == repr(result) or is_structured or self._inner.output_json_schema:
                 return {"output": plain}
-            if _is_same(self._result.validate_python(plain), result):
-                return {"output": plain, "isTyped": True}
+            if _is_same(back := self._result.validate_python(plain), result):
+                return {"output": plain, "isTyped": True} | lost_set_fields(result, back)
         text = str(result)
         with contextlib.suppress(Exception):
-            if len(text) <= _TEXT_WITH_CLASSES_MAX and _is_same(from_classes(plain := with_classes(result)), result):
-                return {"output": text, "withClasses": plain}
+            if len(text) <= _TEXT_WITH_CLASSES_MAX and _is_same(
+                back := from_classes(plain := with_classes(result)), result
+            ):
+                return {"output": text, "withClasses": plain} | lost_set_fields(result, back)
         return {"output": text}
 
 

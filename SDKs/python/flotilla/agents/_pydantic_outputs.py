@@ -22,6 +22,7 @@ from ._calls import Options, call_tool, check_plain_call, refuse
 from ._events import ToolCall
 from ._pydantic_steps import counting
 from ._replay import digest
+from ._set_fields import lost_set_fields, with_set_fields
 from ._untyped import from_classes, with_classes
 from ._writers import access_of
 
@@ -61,8 +62,9 @@ def output_functions(schema: Any) -> set[str]:
 
 def _restored(function: object, outcome: dict[str, Any]) -> Any:
     if "result" in outcome:
-        return from_classes(outcome["result"])
-    return convert(decoder(typing.get_type_hints(function).get("return")), outcome["annotated"])
+        return with_set_fields(from_classes(outcome["result"]), outcome)
+    decode = decoder(typing.get_type_hints(function).get("return"))
+    return with_set_fields(convert(decode, outcome["annotated"]), outcome)
 
 
 def _recorded(function: object, result: object) -> dict[str, Any]:
@@ -70,8 +72,8 @@ def _recorded(function: object, result: object) -> dict[str, Any]:
     forms: dict[str, Callable[[object], Any]] = {"result": with_classes, "annotated": lambda each: parse(encode(each))}
     for key, as_json in forms.items():
         with contextlib.suppress(ValueError, TypeError, NameError, Unencodable):
-            if first_difference(result, _restored(function, outcome := {key: as_json(result)}), key) is None:
-                return outcome
+            if first_difference(result, back := _restored(function, outcome := {key: as_json(result)}), key) is None:
+                return outcome | lost_set_fields(result, back)
     raise Unencodable(
         f"a replay cannot restore the result of output function '{_name_of(function)}'; annotate its return type, "
         "return a value that comes back equal from JSON, or give the function ToolOptions(inline=True)"
