@@ -1,6 +1,7 @@
 """One agent serves several customers in turn, and an operator retries the failure of the first."""
 
 import asyncio
+import collections
 import contextlib
 import dataclasses
 from typing import Any
@@ -37,7 +38,8 @@ class Customer:
 class Batch:
     def __init__(self, framework: str, guard: str = "") -> None:
         self.framework, self.guard, self.prompt = framework, guard, "Be brief."
-        self.sent, self.asked, self.pauses, self.outages = [], [], [], []
+        # The tools capture this object, and the log would warn of a change in a plain list.
+        self.sent, self.asked, self.pauses, self.outages = (collections.UserList() for _ in range(4))
 
     async def deliver(self, name: str) -> str:
         self.sent.append(name)
@@ -255,6 +257,48 @@ async def test_a_prompt_may_be_edited_between_two_retries():
             await batch.settle(run, True)
         await run.result()
     assert batch.sent == SERVED
+
+
+async def test_a_retry_does_not_accept_a_difference_before_its_failure():
+    @flotilla.step
+    async def ship() -> None:
+        if amount == 1:
+            raise ConnectionError
+
+    @flotilla.workflow
+    async def shop() -> None:
+        await approval("pay", amount, timeout=0.01)
+        try:
+            await ship()
+        finally:
+            await echo(1)
+
+    amount = 1
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(shop)).result()
+        amount = 2
+        await run.retry()
+        assert "has other arguments than its recorded request" in await reason_for_pause(run)
+
+
+async def test_a_request_that_all_customers_share_may_follow_one_of_their_own():
+    async def ask(script: str, customer: Customer) -> str:
+        await Batch.ask(batch, f"hello {customer.name}", customer)
+        return await Batch.ask(batch, script, customer)
+
+    batch = Batch("pydantic-ai")
+    batch.outages, batch.ask = [ConnectionError()], ask
+    assert await batch.retried() == SERVED
+
+
+async def test_a_context_that_is_edited_before_the_retry_of_a_step_repeats_nothing():
+    async def ask(script: str, customer: Customer) -> str:
+        return await Batch.ask(batch, script, Customer(customer.name, list(notes)))
+
+    batch, notes = Batch("pydantic-ai"), []
+    batch.outages, batch.ask = [ConnectionError()], ask
+    assert await batch.retried("send {}", lambda: notes.append("new")) == SERVED
 
 
 async def test_one_object_may_describe_each_customer_in_turn():

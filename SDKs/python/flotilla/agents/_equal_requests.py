@@ -26,9 +26,11 @@ def _retried_failures() -> list[float]:
 
 @dataclasses.dataclass
 class _Call:
-    details: str
-    #: The same, with the first content of the context's members. Agents may change what they share with later ones.
-    first_details: str
+    #: Stands for the model, the system prompt and the tools.
+    prompt: str
+    context: str = ""
+    #: The same, with the first content of its members. Agents may change what they share with later ones.
+    first_context: str = ""
     #: How many retries the run had had.
     retries: int = dataclasses.field(default_factory=lambda: len(_retried_failures()))
     time: float = dataclasses.field(default_factory=lambda: required("an agent").time())
@@ -36,8 +38,15 @@ class _Call:
     async def recorded(self, key: str, use: int | None = None) -> "_Call":
         return _Call(*await decisions().fixed(key, dataclasses.astuple(self), use))
 
+    @property
+    def details(self) -> tuple[str, str]:
+        return self.prompt, self.context
+
+    def has_context_of(self, other: "_Call") -> bool:
+        return self.context == other.context or self.first_context == other.first_context
+
     def equals(self, other: "_Call") -> bool:
-        return self.details == other.details or self.first_details == other.first_details
+        return self.prompt == other.prompt and self.has_context_of(other)
 
     @property
     def follows_undone_failure(self) -> bool:
@@ -53,9 +62,24 @@ class _Asker:
     """What this execution has learned about the requests of an agent or a node."""
 
     name: str
-    has_edits: bool = False
-    #: When its latest request with messages of its own was first made.
-    unique_at: float = 0
+    has_edited_prompt: bool = False
+    has_edited_context: bool = False
+    #: Its latest request with messages of its own.
+    unique: _Call | None = None
+
+    def note_match(self, call: _Call, recorded: _Call) -> None:
+        self.has_edited_prompt |= call.prompt != recorded.prompt
+        self.has_edited_context |= not call.has_context_of(recorded)
+
+    def may_be_edit(self, call: _Call, recorded: _Call, place: int) -> bool:
+        """Whether a record with other details is likely to be the call's own."""
+        has_same_context = call.has_context_of(recorded)
+        if self.has_edited_context or (self.has_edited_prompt and has_same_context):
+            return True
+        if place or self.unique is None or self.unique.retries <= recorded.retries:
+            return False
+        # The redone work had messages of its own, so this request is hardly a part of it, unless it has that context.
+        return has_same_context or not call.has_context_of(self.unique)
 
     def doubt(self, action: str, right: str, wrong: str) -> None:
         required("an agent").doubt(
@@ -71,15 +95,16 @@ class _Places:
         self._asker, self._key = asker, f"request:{key}"
         self._skipped, self._unseen, self._lock = list[int](), itertools.count(), asyncio.Lock()
         #: The details of the records that requests with other details have taken.
-        self._given_away = set[str]()
+        self._given_away = set[tuple[str, str]]()
 
-    async def take(self, call: _Call, context: str) -> int:
+    async def take(self, call: _Call) -> int:
         async with self._lock:
             passed: list[int] = []
             try:
-                place, recorded = await self._search(call, context, passed)
+                place, recorded = await self._search(call, passed)
             finally:
                 self._skipped = passed + self._skipped
+        self._asker.note_match(call, recorded)
         if call.details in self._given_away and recorded.details != call.details:
             await required("an agent").pause_and_wait(
                 f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages; "
@@ -89,31 +114,24 @@ class _Places:
             self._given_away.add(recorded.details)
         return place
 
-    async def _search(self, call: _Call, context: str, passed: list[int]) -> tuple[int, _Call]:
+    async def _search(self, call: _Call, passed: list[int]) -> tuple[int, _Call]:
         asker, former = self._asker, call
         while True:
             place = self._skipped.pop(0) if self._skipped else next(self._unseen)
             recorded = await call.recorded(self._key, place)
             # Among parallel requests, a redone one may have an earlier time than a record that it precedes.
             if not call.is_delayed(recorded) and not (place and recorded.follows_undone_failure):
-                asker.has_edits |= recorded.first_details != call.first_details
-                asker.unique_at = asker.unique_at if place else recorded.time
+                asker.unique = asker.unique if place else recorded
                 if passed:
                     asker.doubt("make a new request", _OTHER, f"repeats its tools {_EDITED}")
                 return place, recorded
             if not passed:
                 # A later deploy may edit the prompt.
-                former = await call.recorded(f"{self._key}:{call.time}:{context}")
-            if call.equals(recorded):
+                former = await call.recorded(f"{self._key}:{call.time}:{call.first_context}")
+            # Another retry may have put another customer's request at the time of the former one.
+            if call.equals(recorded) or (former.equals(recorded) and not former.follows_undone_failure):
                 return place, recorded
-            if former.equals(recorded):
-                asker.has_edits = True
-                # Another retry may have put another customer's request at this time.
-                if former.follows_undone_failure:
-                    asker.doubt("get the recorded answer", _EDITED, f"not {_OTHER}")
-                return place, recorded
-            # If the redone work had messages of its own, this request is hardly a part of it.
-            if asker.has_edits or asker.unique_at > recorded.time:
+            if former.equals(recorded) or asker.may_be_edit(call, recorded, place):
                 asker.doubt("get the recorded answer", _EDITED, f"not {_OTHER}")
                 return place, recorded
             passed.append(place)
@@ -130,14 +148,14 @@ async def place_of(name: str, key: str, prompt: object, context: Any) -> int:
     contents = {member: digest(data) for member, data in encoded_members(members).items()}
     firsts = {member: _first(members[member], content) for member, content in contents.items()}
     asker = local(("asker", name), lambda: _Asker(name or "a model"))
-    call = _Call(digest([prompt, contents]), digest([prompt, firsts]))
-    return await local(("places", key), lambda: _Places(asker, key)).take(call, digest(firsts))
+    call = _Call(digest(prompt), digest(contents), digest(firsts))
+    return await local(("places", key), lambda: _Places(asker, key)).take(call)
 
 
 async def check_captures(tool: str, key: str, function: object) -> None:
     """Precedes the step of a tool that workflow code has declared, whose variables may be all that names a customer."""
     if values := captured(function):
-        call = _Call(digest(values), "")
+        call = _Call(digest(values))
         if call.is_delayed(recorded := await call.recorded(f"captures:{key}")) and recorded.details != call.details:
             required("a tool").doubt(
                 f"after a retry, tool '{tool}' captures other values than in the recorded call, whose result it would "
