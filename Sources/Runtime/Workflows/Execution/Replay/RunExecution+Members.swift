@@ -79,8 +79,8 @@ extension RunExecution {
 
     /// Call this when an SDK suspects a loss, such as a recorded result that may have become another value.
     package func pauseUnlessAccepted(_ doubt: String) {
-        // A retry does not cover the history before its failure.
-        if followsRelease4, !isAccepted || state.withLock({ $0.scheduler.waitedUntil }) < recorded.checkedUntil {
+        // A baseline that only retries have set is no acceptance.
+        if followsRelease4, !isAccepted || recorded.checkedUntil > .min {
             _ = pause(doubt.cut(600), accepting: "continues with what this code does")
         }
     }
