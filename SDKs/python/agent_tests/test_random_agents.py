@@ -34,8 +34,8 @@ pytestmark = pytest.mark.flotilla
 
 FIRST, _, LAST = os.environ.get("FLOTILLA_AGENT_SEEDS", "1-2").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
-#: In these, one retry changes the order of the calls before a step that the next one redoes.
-BATCH_REGRESSIONS = [("openai-agents", 20), ("openai-agents", 25), ("openai-agents", 52)]
+#: In these, a retry changes the order of the calls.
+BATCH_REGRESSIONS = [("openai-agents", seed) for seed in (20, 25, 52, 108)]
 DELEGATED = "spend note look"
 TOOLS = ["plain", "look", "note", "spend", "refund", "wait", "delegate"]
 

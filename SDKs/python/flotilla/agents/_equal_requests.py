@@ -35,8 +35,8 @@ class _Call:
     retries: int = dataclasses.field(default_factory=lambda: len(_retried_failures()))
     time: float = dataclasses.field(default_factory=lambda: required("an agent").time())
 
-    async def recorded(self, key: str, use: int | None = None) -> "_Call":
-        return _Call(*await decisions().fixed(key, dataclasses.astuple(self), use))
+    async def recorded(self, key: str) -> "_Call":
+        return _Call(*await decisions().fixed(key, dataclasses.astuple(self)))
 
     @property
     def details(self) -> tuple[str, str]:
@@ -114,13 +114,22 @@ class _Places:
             self._given_away.add(recorded.details)
         return place
 
+    async def _is_in_order(self, call: _Call, recorded: _Call, place: int) -> bool:
+        if not recorded.follows_undone_failure:
+            return True
+        # Among parallel requests, a redone one may have an earlier time than a record that it precedes.
+        if place or call.is_delayed(recorded):
+            return False
+        # A record without successors has messages of its own. Looking for one leaves that position empty.
+        return call.has_context_of(recorded) or await decisions().fixed(self._key, None, 1) is None
+
     async def _search(self, call: _Call, passed: list[int]) -> tuple[int, _Call]:
         asker, former = self._asker, call
         while True:
             place = self._skipped.pop(0) if self._skipped else next(self._unseen)
-            recorded = await call.recorded(self._key, place)
-            # Among parallel requests, a redone one may have an earlier time than a record that it precedes.
-            if not call.is_delayed(recorded) and not (place and recorded.follows_undone_failure):
+            if (members := await decisions().fixed(self._key, dataclasses.astuple(call), place)) is None:
+                continue
+            if await self._is_in_order(call, recorded := _Call(*members), place):
                 asker.unique = asker.unique if place else recorded
                 if passed:
                     asker.doubt("make a new request", _OTHER, f"repeats its tools {_EDITED}")
