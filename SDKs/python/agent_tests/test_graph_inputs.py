@@ -13,6 +13,7 @@ from pydantic_core import to_jsonable_python
 import flotilla
 from flotilla.agents import ApprovalRequest, answer, approval, update_transcript
 from flotilla.agents._events import without_iterators
+from flotilla.agents._langgraph_streams import _joined
 from flotilla.langgraph import tool
 from shops import events_of, reason_for_pause, result_of, started
 from test_langgraph import chat, output
@@ -169,3 +170,7 @@ async def test_streamed_calls_that_share_an_index_and_lack_ids_stay_apart(pieces
     server.replies, paid = [({"tool_calls": calls}, "")], []
     await result_of(output(create_agent(chat(), [tool(pay)])))
     assert sorted(paid) == orders
+
+
+def test_a_streamed_call_that_is_repeated_with_its_id_stays_one():
+    assert len(_joined([{"index": 0, "id": "call", "name": "pay", "args": "{}"}] * 2)) == 1

@@ -4,6 +4,8 @@ import dataclasses
 import io
 import itertools
 import random
+import types
+from collections.abc import Iterable
 from typing import Any
 
 import pydantic
@@ -15,7 +17,7 @@ import test_langgraph as graphs
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import _encoding, langgraph, openai_agents
-from flotilla.agents import _langgraph_results
+from flotilla.agents import _langgraph_results, _outlines
 from shops import SHOPS, result_of
 from test_context import Basket, asker
 
@@ -154,3 +156,24 @@ async def test_the_log_warns_of_a_change_inside_a_captured_object(caplog):
     await result_of(shop, "add")
     assert "variable 'cart.items' has changed" in caplog.text
     caplog.clear()
+
+
+async def test_watching_a_captured_object_does_not_use_up_its_iterators():
+    class Page(pydantic.BaseModel):
+        rows: Iterable[int]
+
+    async def shop(script: str) -> str:
+        async def read() -> int:
+            """Reads."""
+            return sum(holder.page.rows)
+
+        holder = types.SimpleNamespace(page=Page(rows=[1, 2]))
+        return await graphs.output(create_agent(graphs.chat(), [langgraph.tool(read)]))(script)
+
+    assert await result_of(shop, "read") == "Done: 3"
+
+
+def test_a_value_that_points_back_at_its_owner_has_exact_data():
+    tree = {"size": 1}
+    tree["parent"] = tree
+    assert _outlines.exact_data(tree) == (None, [1, None])

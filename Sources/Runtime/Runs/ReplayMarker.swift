@@ -60,7 +60,7 @@ package struct ReplayMarker: Hashable, Sendable {
         case received
         /// An operator has retried the failure whose time is the occurrence. The records between may be its handler's.
         case retried
-        /// A retry has forgotten the failure or the cancellation of this step. The value is its fingerprint.
+        /// A retry has forgotten the failure or the cancellation of this step. The value is its fingerprint, or `true`.
         case redone
         /// A retry has restarted a stopped function, or the timeouts that were open at the run's timeout.
         case restarted

@@ -54,7 +54,8 @@ extension Run {
     /// The fingerprint that a step had when a retry forgot it, unless the step has begun again since.
     package func forgottenFingerprint(of step: StepKey) -> UInt64? {
         guard let marker = steps[ReplayMarker(.redone, RecordKey(.step, step)).key], steps[step] == nil,
-            attempts[step] == nil, progress[step]?.begunAt ?? 0 == 0, !isArchived(step)
+            marker.value.first == UInt8(ascii: "\""), attempts[step] == nil, progress[step]?.begunAt ?? 0 == 0,
+            !isArchived(step)
         else { return nil }
         return UInt64(String(decoding: marker.value.dropFirst().dropLast(), as: UTF8.self), radix: 16)
     }

@@ -50,8 +50,7 @@ def attributes_of(value: object) -> dict[str, Any]:
     return held
 
 
-def unrecorded(container: object) -> dict[str, Any]:
-    """Returns the attributes that a container's JSON lacks."""
+def _unrecorded(container: object) -> dict[str, Any]:
     if type(container) in (list, dict, set, tuple):
         return {}
     recorded = getattr(container, "__dataclass_fields__", ())
@@ -104,7 +103,7 @@ class Aliases:
     def unrecorded_members(self) -> dict[str, object]:
         """Returns the attributes of the containers that JSON lacks, by path, as they are now."""
         return {
-            f"{path}/{name}": item for path, each in self._objects.items() for name, item in unrecorded(each).items()
+            f"{path}/{name}": item for path, each in self._objects.items() for name, item in _unrecorded(each).items()
         }
 
     def moves(self, members: dict[str, Any]) -> dict[str, dict[str, str | None]]:

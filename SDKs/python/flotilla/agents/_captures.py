@@ -7,7 +7,9 @@ from typing import Any
 
 from .._encoding import warn
 from ._context import encoded_members, public_members
-from ._outlines import state_of
+from ._outlines import outline, state_of
+
+_PLAIN = (list, dict, set, str, int, float, type(None))
 
 
 def _variables(function: Any) -> dict[str, object]:
@@ -31,13 +33,14 @@ def captured(function: object) -> dict[str, bytes]:
 
 
 def _watched(function: object) -> dict[str, object]:
-    """Also has the data of the captured objects that lack JSON."""
+    """Also has the plain members of the captured objects that lack JSON."""
     data: dict[str, object] = {**captured(function)}
     with contextlib.suppress(RuntimeError):
         for name, item in _variables(function).items():
             if name not in data and not inspect.isclass(item) and not inspect.ismodule(item):
                 data[name] = state_of(item)
-                data |= {f"{name}.{key}": each for key, each in encoded_members(public_members(item)).items()}
+                members = public_members(item).items()
+                data |= {f"{name}.{key}": outline(each) for key, each in members if isinstance(each, _PLAIN)}
     return data
 
 

@@ -102,8 +102,9 @@ def _joined(chunks: list[ToolCallChunk]) -> list[ToolCallChunk]:
             calls.append(call := latest.setdefault(chunk["index"], []))
         elif (chunk["args"] or "").lstrip().startswith("{"):
             end = max((place + 1 for place, each in enumerate(call) if each["args"]), default=0)
-            has_name = any(each["name"] for each in (*call[end:], chunk))
-            if has_name and isinstance(parsed("".join(each["args"] or "" for each in call)), dict):
+            head = (*call[end:], chunk)
+            may_begin = any(each["name"] for each in head) and not any(each["id"] for each in head)
+            if may_begin and isinstance(parsed("".join(each["args"] or "" for each in call)), dict):
                 calls.append(following := call[end:])
                 del call[end:]
                 latest[chunk["index"]] = call = following

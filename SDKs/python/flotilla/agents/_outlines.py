@@ -2,7 +2,7 @@
 
 import array
 import collections
-import hashlib
+import functools
 import io
 import itertools
 import operator
@@ -15,14 +15,17 @@ from typing import Any
 from pydantic import BaseModel, SecretStr
 
 from .._differences import is_data
-from ._aliases import containers_of, parts_of, unrecorded
+from .._equal_values import SCALARS
+from ._aliases import parts_of
+
+_BUFFERS = (io.StringIO, io.BytesIO, array.array)
+_SAMPLE_MAX = 1_000
 
 
 def state_of(part: Any) -> object:
     """Returns the state of a standard object that has no attributes for it, or None."""
-    if isinstance(part, io.StringIO | io.BytesIO | array.array):
-        content = bytes(part) if isinstance(part, array.array) else None if part.closed else part.getvalue()
-        return hashlib.sha256(repr(content).encode()).digest()
+    if isinstance(part, _BUFFERS):
+        return hash(bytes(part) if isinstance(part, array.array) else part.closed or part.getvalue())
     if type(part) is random.Random:
         return hash(part.getstate()[1])
     if isinstance(part, types.GeneratorType):
@@ -47,19 +50,39 @@ def _leaf(part: object) -> object:
 
 def is_opaque(value: object) -> bool:
     """Whether an outline shows nothing of a value but its class."""
-    return parts_of(value) is None and _leaf(value) is type(value)
+    return not isinstance(value, _BUFFERS) and parts_of(value) is None and _leaf(value) is type(value)
 
 
 def outline(value: object) -> str:
-    """Stands for all data in a value. It includes those without JSON, such as secrets and NaN."""
-    containers = containers_of({"": [value]})
-    return repr([[(_leaf(key), _leaf(part)) for key, part in (parts_of(each) or {}).items()] for each in containers])
+    """Stands for the data in a value, also those without JSON. Of a large one, it has only the start and the sizes."""
+    lines, pending, seen = [], list[object]([[value]]), set[int]()
+    for container in pending:
+        parts = parts_of(container) or {}
+        sample = [*itertools.islice(parts.items(), _SAMPLE_MAX)]
+        lines.append((len(parts), [(_leaf(key), _leaf(part)) for key, part in sample]))
+        for _, part in sample:
+            if type(part) not in SCALARS and len(seen) < _SAMPLE_MAX and id(part) not in seen:
+                seen.add(id(part))
+                pending.append(part)
+    return repr(lines)
 
 
-def exact_data(value: object) -> object:
+@functools.lru_cache(maxsize=1024)
+def _recorded_fields(kind: type[BaseModel]) -> frozenset[str]:
+    return frozenset(name for name, field in kind.model_fields.items() if not field.exclude)
+
+
+def exact_data(value: object, ancestors: tuple[int, ...] = ()) -> object:
     """Stands for a value that has JSON. That omits which fields are set, and a serializer may round or mask others."""
+    if type(value) in SCALARS:
+        return value
+    if id(value) in ancestors:
+        return None
     if isinstance(value, set) or (parts := parts_of(value)) is None:
         return _leaf(value)
-    hidden = unrecorded(value)
-    names = value.model_fields_set - hidden.keys() if isinstance(value, BaseModel) else None
-    return names, [exact_data(item) for key, item in parts.items() if key not in hidden]
+    names = None
+    if isinstance(value, BaseModel):
+        fields = _recorded_fields(type(value))
+        parts, names = {key: item for key, item in parts.items() if key in fields}, value.model_fields_set & fields
+    ancestors += (id(value),)
+    return names, [exact_data(item, ancestors) for item in parts.values()]
