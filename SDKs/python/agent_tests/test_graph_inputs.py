@@ -7,6 +7,8 @@ from typing import Any
 import pydantic
 import pytest
 from langchain.agents import create_agent
+from langchain_core.caches import InMemoryCache
+from langchain_core.language_models import GenericFakeChatModel
 from langchain_core.tools import StructuredTool
 from pydantic_core import to_jsonable_python
 
@@ -14,7 +16,7 @@ import flotilla
 from flotilla.agents import ApprovalRequest, answer, approval, update_transcript
 from flotilla.agents._events import without_iterators
 from flotilla.agents._langgraph_streams import _joined
-from flotilla.langgraph import tool
+from flotilla.langgraph import model, tool
 from shops import events_of, reason_for_pause, result_of, started
 from test_langgraph import chat, output
 
@@ -174,3 +176,11 @@ async def test_streamed_calls_that_share_an_index_and_lack_ids_stay_apart(pieces
 
 def test_a_streamed_call_that_is_repeated_with_its_id_stays_one():
     assert len(_joined([{"index": 0, "id": "call", "name": "pay", "args": "{}"}] * 2)) == 1
+
+
+async def test_a_cached_answer_may_lack_its_usage():
+    async def ask(script: str) -> list[str]:
+        return [(await cached.ainvoke(script)).content for _ in range(2)]
+
+    cached = model(GenericFakeChatModel(messages=iter(["hello"]), cache=InMemoryCache()), stream=False)
+    assert await result_of(ask, "hi") == ["hello", "hello"]

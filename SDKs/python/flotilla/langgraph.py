@@ -48,6 +48,7 @@ __all__ = ["checkpointer", "model", "tool"]
 M = TypeVar("M", bound=BaseChatModel)
 
 _INPUTS = ("human", "user", "tool")
+_NO_USAGE = {"input_tokens": 0, "output_tokens": 0, "total_tokens": 0}
 
 _langgraph_answers.install()
 _langgraph_hooks.install()
@@ -125,6 +126,10 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                 tokens.correct(result.generations[0].message)
                 if is_live and not tokens.has_streamed:
                     write(result.generations[0].text)
+            for each in result.generations:
+                # LangChain's cache adds a cost to the usage, even to an answer without one.
+                if usage := getattr(each.message, "usage_metadata", None):
+                    usage |= _NO_USAGE | usage
             for each in result.generations if is_typed else ():
                 # A dump of the model need not validate to the same value.
                 if isinstance(each.message.additional_kwargs.get("parsed"), BaseModel):

@@ -87,6 +87,33 @@ async def test_the_replay_of_a_retried_run_ends_although_no_call_takes_the_recor
         assert await (await retried(node, paying)).result() is False
 
 
+async def test_the_tokens_in_the_values_that_a_fork_keeps_lead_to_the_fork():
+    links = flotilla.Stream("links", str)
+
+    @flotilla.step
+    async def remind(token: str) -> None:
+        await links.emit(f"/again/{token}?now")
+
+    @flotilla.workflow
+    async def review() -> bool:
+        decision = await flotilla.awakeable("decision", bool)
+        await links.emit(decision.token)
+        await remind(decision.token)
+        await echo(1)
+        await links.close()
+        return await decision.result()
+
+    async with node_with(review) as node:
+        run = await node.start(review)
+        own = [each.value async for each in run.stream(links)]
+        fork = await run.fork("echo", id="a fork with a long name")
+        token, link = [each.value async for each in fork.stream(links)]
+        assert link == f"/again/{token}?now"
+        await node.resolve(token, True)
+        await node.resolve(own[0], False)
+        assert [await fork.result(timeout=10), await run.result(timeout=10)] == [True, False]
+
+
 async def test_a_fork_that_sends_its_token_again_waits_for_a_new_answer():
     @flotilla.workflow
     async def approving():

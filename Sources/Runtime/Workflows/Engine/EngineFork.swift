@@ -65,6 +65,26 @@ extension WorkflowEngine {
         fork.start.input = source.content?.inputBytes == nil ? [] : try await withContent(source, key).input
         fork.archive = try await archive(of: source, before: fork.origin.step, id, besides: fork.start.input.count)
         if environment.context.featureLevel.agreed >= FeatureLevel.release4 { fork.readAt = source.lastPlace }
+        if source.messages?.awakeables.count ?? 0 > 0 { try readdressTokens(in: &fork) }
+    }
+
+    /// A reader of the fork's streams and checkpoints would otherwise answer the source.
+    private func readdressTokens(in fork: inout ForkRun) throws {
+        guard var values = fork.archive?.values else { return }
+        let address = RunAddress(workflowID: fork.start.workflowID, runID: fork.start.runID)
+        for series in values.indices {
+            for (place, record) in values[series].records.enumerated() {
+                guard let plain = try? environment.codec.decode(record.value),
+                    let changed = AwakeableToken.readdressing(
+                        plain, from: fork.origin.source.runID, to: address, in: environment.group)
+                else { continue }
+                let payload = try environment.codec.encode(changed)
+                values[series].records[place].value =
+                    StreamRecord(record.value).map { StreamRecord($0.kind, from: $0.source, payload: payload).bytes }
+                    ?? payload
+            }
+        }
+        fork.archive?.values = values
     }
 
     /// Reads the source's steps and values that a fork has to bring along; nil where all are in the state.

@@ -73,7 +73,28 @@ package struct AwakeableToken: Hashable, Sendable {
 extension AwakeableToken {
     /// Overwrites the tokens in encoded data with asterisks. The length stays, so that any framing stays valid.
     package static func mask(in bytes: inout [UInt8]) {
-        var position = 0
+        for range in candidates(in: bytes) {
+            for index in range.dropFirst(prefix.utf8.count) { bytes[index] = UInt8(ascii: "*") }
+        }
+    }
+
+    /// Returns JSON in which the tokens of a run are those of its fork, or nil if it has none.
+    static func readdressing(_ json: [UInt8], from source: RunID, to fork: RunAddress, in group: GroupID) -> [UInt8]? {
+        var (result, copied) = ([UInt8](), 0)
+        for range in candidates(in: json) {
+            guard var token = AwakeableToken(String(decoding: json[range], as: UTF8.self)), token.run.runID == source
+            else { continue }
+            (token.run, token.group) = (fork, group)
+            result += json[copied..<range.lowerBound] + token.text.utf8
+            copied = range.upperBound
+        }
+        // Another length would break the framing of a binary encoding.
+        guard copied > 0, (try? JSONText(parsing: json)) != nil else { return nil }
+        return result + json[copied...]
+    }
+
+    private static func candidates(in bytes: [UInt8]) -> [Range<Int>] {
+        var (ranges, position) = ([Range<Int>](), 0)
         while let start = bytes[position...].firstIndex(of: UInt8(ascii: "a")) {
             position = start + 1
             guard bytes[start...].starts(with: prefix.utf8) else { continue }
@@ -82,9 +103,9 @@ extension AwakeableToken {
             }.indices
             position = secret.upperBound
             // A token may be followed by other text, so it need not parse. Shorter words, such as awk_script, are none.
-            guard secret.count >= lengthMin else { continue }
-            for index in secret { bytes[index] = UInt8(ascii: "*") }
+            if secret.count >= lengthMin { ranges.append(start..<secret.upperBound) }
         }
+        return ranges
     }
 
     /// The run ID and the secret alone take more characters.
