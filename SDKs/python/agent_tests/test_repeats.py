@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import threading
 
 import agents
@@ -473,3 +474,35 @@ async def test_the_retry_of_a_node_may_correct_the_arguments_of_an_at_most_once_
         return await charge.ainvoke({"amount": "ten" if get_runtime().execution_info.node_attempt == 1 else 10})
 
     assert await graphs.result_of_node(body) == 10
+
+
+async def test_a_clock_in_the_prompt_does_not_keep_a_test_replaying(caplog):
+    @flotilla.workflow
+    async def shop() -> str:
+        return await ask(f"at {next(clock)}")
+
+    ask, clock = SHOPS["openai-agents"](), itertools.count()
+    async with flotilla.Node([shop], memory=True, replay_always=True) as node:
+        assert await (await node.start(shop)).result(timeout=20) == "Done: "
+    caplog.clear()
+
+
+async def test_an_added_question_does_not_make_an_edited_one_repeat_its_at_most_once_tool(caplog):
+    async def pay() -> None:
+        payments.append(True)
+
+    @flotilla.workflow
+    async def shop() -> None:
+        for question in questions:
+            await ask(question)
+        await flotilla.agents.approval("end")
+
+    ask, questions, payments = SHOPS["openai-agents"](pay, at_most_once=True), ["pay today"], []
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        await events_of(run := await node.start(shop), ApprovalRequest, 1)
+        await run.pause()
+        questions = ["hello", "pay tomorrow"]
+        await run.resume()
+        assert "starts the at-most-once step tool:pay#1" in await reason_for_pause(run)
+    assert len(payments) == 1
+    caplog.clear()

@@ -62,6 +62,8 @@ class Attempt(Work):
     committed: tuple[object, bytes, int] | None = None
     #: It is called on the loop, so it must not block.
     on_abort: Callable[[], None] | None = None
+    #: It is called on the loop when the library gets the answer.
+    on_answer: Callable[[], object] | None = None
     _restarts = 0
     _is_beating = False
     _next_beat: bytes | None = None
@@ -244,6 +246,8 @@ class Attempt(Work):
             self._held_answer = self._held_answer or frame
         else:
             super().answer(frame)
+            if self.on_answer is not None:
+                self.on_answer()
 
     def warn_if_running(self) -> None:
         """An async step is awaited after its timeout, because a result that it still returns counts."""

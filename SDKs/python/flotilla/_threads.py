@@ -24,7 +24,12 @@ class Job(Protocol):
 
     #: The number of the execution that it belongs to.
     owner: int
-    is_answered: bool
+    #: Otherwise it only takes a slot, and `run` is called on the loop.
+    needs_thread: bool
+
+    @property
+    def is_answered(self) -> bool:
+        """Whether nothing waits for it any more."""
 
     def run(self) -> None:
         """Must not raise, and must have the loop call `Threads.job_ended`."""
@@ -64,6 +69,9 @@ class Threads:
             job.set_queued(True)
 
     def _start(self, job: Job) -> None:
+        if not job.needs_thread:
+            self._busy[job] = queue.SimpleQueue()
+            return job.run()
         inbox = self._take_idle(job.owner)
         if inbox is None:
             if self._idle and len(self._busy) + self._idle_count >= self._limit:

@@ -27,6 +27,7 @@ from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed, without_iterators
 from ._replay import digest, settled
 from ._retries import retry_after
+from ._tool_threads import thread_slot
 
 Body = Callable[[], Awaitable[Any]]
 #: Returns what readers see of a tool's result and whether it is an error, or None if the call has not ended.
@@ -278,11 +279,12 @@ async def call_tool(
     has_stable_id: bool = True,
     closure: object = None,
     hidden: object = None,
+    is_blocking: bool = False,
 ) -> Any:
     """Runs a tool between its two events, unless `show` is None. The exceptions in `waits` suspend it.
 
     `closure` is the function of a tool that workflow code has declared.
-    `hidden` has the arguments that readers do not see.
+    `hidden` has the arguments that readers do not see. `is_blocking` stands for a plain `def`.
     """
     identity = (
         (origin.get(), has_stable_id and call.call_id),
@@ -305,6 +307,10 @@ async def call_tool(
                 await events.emit(ToolResult(call.call_id, call.name, text, shown[1]))
         return result
 
+    async def attempt() -> Any:
+        async with thread_slot() if is_blocking else contextlib.nullcontext():
+            return await announced()
+
     async def run() -> Any:
         try:
             lock = lock_of(context, None if options.inline else (call.name, identity[1]))
@@ -322,7 +328,7 @@ async def call_tool(
                     return await announced()
                 await check_captures(call.name, digest(identity), closure)
                 with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
-                    return await record(f"tool:{call.name}", announced, options, identity, context, origin.get())
+                    return await record(f"tool:{call.name}", attempt, options, identity, context, origin.get())
         except Exception as problem:
             if show and not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
                 if not options.inline:

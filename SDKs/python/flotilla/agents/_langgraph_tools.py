@@ -8,7 +8,7 @@ from typing import Any
 
 from langchain_core import tools
 from langchain_core.messages import ToolMessage
-from langchain_core.runnables.config import ensure_config, var_child_runnable_config
+from langchain_core.runnables.config import ensure_config, run_in_executor, var_child_runnable_config
 from langchain_core.tools import FILTERED_ARGS, BaseTool
 from langgraph.errors import GraphBubbleUp
 from langgraph.prebuilt import ToolNode, ToolRuntime
@@ -44,6 +44,7 @@ from ._langgraph_states import StateCopies
 from ._langgraph_streams import is_hidden
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
 from ._replay import digest
+from ._tool_threads import has_slot, to_thread
 from ._writers import access_of, tool_finders
 
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
@@ -92,7 +93,19 @@ def _tools_of(graph: object, gets_context: bool) -> list[object]:
 
 
 def install() -> None:
-    """Lets the search for changes follow nested graphs."""
+    """Lets the search for changes follow nested graphs, and gives `def` tools their threads."""
+
+    async def run(executor: Any, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        def checked() -> Any:
+            # A future refuses this exception.
+            try:
+                return function(*args, **kwargs)
+            except StopIteration as error:
+                raise RuntimeError from error
+
+        return await (to_thread(checked) if has_slot() else run_in_executor(executor, function, *args, **kwargs))
+
+    vars(tools.base)["run_in_executor"] = run
     tool_finders.append(_tools_of)
 
 
@@ -164,7 +177,14 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             ):
                 try:
                     return await _call(
-                        call, execute, tool_input, own, counting if node is config else config, closure, injected
+                        call,
+                        execute,
+                        tool_input,
+                        own,
+                        counting if node is config else config,
+                        closure,
+                        injected,
+                        is_blocking,
                     )
                 except ValidationError:
                     # The tool has not run, so a retry of its node may correct the arguments.
@@ -245,6 +265,7 @@ async def _call(
     config: Any,
     closure: object,
     injected: object,
+    is_blocking: bool,
 ) -> Any:
     context = context_of(config, input)
     if options.inline:
@@ -299,4 +320,5 @@ async def _call(
         context,
         closure=closure,
         hidden=injected,
+        is_blocking=is_blocking,
     )

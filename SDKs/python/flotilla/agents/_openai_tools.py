@@ -8,6 +8,7 @@ import functools
 import inspect
 import json
 import re
+import types
 import typing
 from collections.abc import Callable
 from typing import Any
@@ -52,6 +53,7 @@ from ._events import ToolCall
 from ._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from ._replay import digest
 from ._set_fields import lost_set_fields, with_set_fields
+from ._tool_threads import to_thread
 from ._untyped import from_classes, with_classes
 from ._writers import access_of, tool_finders
 
@@ -210,8 +212,10 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             with pending_defaults(await argument_defaults(call.name, self._validated(given) or {}, given)):
                 return await call_tool(call, body, self._options, lambda result: (result, False), ctx.context)
 
+        is_blocking = getattr(self._inner.on_invoke_tool, _SYNC_FUNCTION_TOOL_MARKER, False)
+
         async def invoke() -> dict[str, Any]:
-            if getattr(self._inner.on_invoke_tool, _SYNC_FUNCTION_TOOL_MARKER, False):
+            if is_blocking:
                 mark_blocking()
             own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
             own.usage, own.context = copy.deepcopy(before), own_context.get()
@@ -233,6 +237,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             lambda each: (each["output"], "hasTimedOut" in each),
             ctx.context,
             closure=self._closure,
+            is_blocking=is_blocking,
         )
         if "usage" in outcome:
             ctx.usage.add(USAGE.validate_python(outcome["usage"]))
@@ -292,5 +297,6 @@ def _tools_of(first: object, gets_context: bool) -> list[object]:
 def install() -> None:
     """Sets the hooks."""
     tool_finders.append(_tools_of)
+    vars(agents.tool)["asyncio"] = types.SimpleNamespace(**vars(asyncio) | {"to_thread": to_thread})
     vars(tool_execution)["_invoke_function_tool_with_metadata"] = _invoke_checked
     FuncSchema.to_call_args = _to_completed_call_args  # type: ignore[method-assign]

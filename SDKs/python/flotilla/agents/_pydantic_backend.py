@@ -26,7 +26,7 @@ from ._context_locks import Access
 from ._equal_requests import place_of
 from ._events import ToolCall
 from ._outputs import argument_defaults, restored
-from ._pydantic_steps import counting, detached, tool_usage
+from ._pydantic_steps import counting, detached, is_def, tool_usage
 from ._replay import digest
 from ._writers import access_of, tool_finders
 
@@ -213,7 +213,8 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         if call.name != name and not self.tools.get(call.name, options).inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
             options = self.tools.get(call.name, options).around(function)
-        return await call_tool(call, counted, options, _shown, ctx.deps, closure=function if self.is_local else None)
+        closure = function if self.is_local else None
+        return await call_tool(call, counted, options, _shown, ctx.deps, closure=closure, is_blocking=is_def(function))
 
     def execution_attempt(self) -> int:
         return current_step().attempt

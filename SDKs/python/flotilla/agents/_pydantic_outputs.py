@@ -20,7 +20,7 @@ from ._aliases import copied, first_difference
 from ._approvals import denial
 from ._calls import Options, call_tool, check_plain_call, refuse
 from ._events import ToolCall
-from ._pydantic_steps import counting
+from ._pydantic_steps import counting, is_def
 from ._replay import digest
 from ._set_fields import lost_set_fields, with_set_fields
 from ._untyped import from_classes, with_classes
@@ -111,7 +111,9 @@ async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunCo
         digest([call_id, run and run.response_id]), name, digest([ctx.agent and ctx.agent.name, ctx.prompt])
     )
     closure = function if current.is_local else None
-    outcome = await call_tool(started, lambda: counting(ctx, body), options, None, ctx.deps, closure=closure)
+    outcome = await call_tool(
+        started, lambda: counting(ctx, body), options, None, ctx.deps, closure=closure, is_blocking=is_def(function)
+    )
     if "usage_delta" in outcome:
         ctx.usage.incr(durable.JSON_CODEC.load(RunUsage, outcome["usage_delta"]))
     if "retry" in outcome:

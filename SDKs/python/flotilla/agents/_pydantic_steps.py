@@ -8,6 +8,8 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
+import anyio
+from anyio.to_thread import run_sync
 from pydantic_ai import RunContext, _enqueue, _utils
 from pydantic_ai import durable_exec as durable
 from pydantic_ai.messages import ModelMessage
@@ -16,6 +18,7 @@ from pydantic_ai.usage import RunUsage, UsageLimits
 from ..errors import WrongState
 from ._aliases import copied, first_difference
 from ._calls import Body
+from ._tool_threads import has_slot
 
 #: A tool's own copy of the run's usage, which tells its delegates' requests from those of parallel tools.
 tool_usage: ContextVar[RunUsage | None] = ContextVar("flotilla.usage", default=None)
@@ -115,7 +118,18 @@ def _with_parallel_tools(check: Callable[..., None]) -> Any:
     return checked
 
 
+def is_def(function: Any) -> bool:
+    """Whether pydantic-ai runs a function on a thread."""
+    return function is not None and not _utils.is_async_callable(function)
+
+
+async def _run_sync(function: Callable[..., Any], *args: Any, **options: Any) -> Any:
+    """A tool with a slot does not wait for anyio's limit."""
+    return await run_sync(function, *args, **options | ({"limiter": anyio.CapacityLimiter(1)} if has_slot() else {}))
+
+
 def install() -> None:
     """Sets the hooks."""
+    vars(_utils)["run_sync"] = _run_sync
     for name in ("check_before_request", "check_tokens"):
         setattr(UsageLimits, name, _with_parallel_tools(getattr(UsageLimits, name)))

@@ -50,7 +50,8 @@ extension RunExecution: RunListener {
             }
             return state.foreign?.function
         }
-        foreign?.didRecord()
+        // An SDK may name such a record after a value that differs in each replay.
+        if let foreign, !record.key.isReplayState { foreign.didRecord() }
         executor.wake()
     }
 

@@ -153,6 +153,9 @@ extension RunExecution {
             state.withLock { _ = $0.scheduler.remove(step) }
             throw CancellationError()
         }
+        if traits.runsAtMostOnce, traits.madeAt != nil, !mayStart({ try checkShiftedCalls(before: step) }) {
+            throw await hold(step)
+        }
         if let position = traits.madeAt, !mayStart({ try admit(step, madeAt: position, undoing: traits.undoCause) }) {
             throw await hold(step)
         }
@@ -176,6 +179,7 @@ extension RunExecution {
         let tried = recorded.attempts[step]
         traits.wasInDoubt = tried != nil && recorded.steps[ReplayMarker(.inDoubt, RecordKey(.step, step)).key] != nil
         if call.runs == .atMostOnce {
+            traits.runsAtMostOnce = true
             traits.isInDoubt = hasBegun(attempt: Int(tried?.effort.attempt ?? 0) + 1, at: step)
         } else if call.policy?.isCancelledWithRun != true {
             traits.isInDoubt = tried?.nextAt ?? .min <= recorded.interruptedAt

@@ -310,6 +310,19 @@ extension RunExecution {
         if let shifted { try noteShift(of: shifted.key) }
     }
 
+    /// Call this before a new at-most-once step. If an added call has taken a record by position, that record's own call
+    /// looks new, and so do the calls that follow from it.
+    func checkShiftedCalls(before step: RecordKey) throws {
+        guard step.key.occurrence > 0, !isStrict, let later = laterRecord,
+            let taken = state.withLock({ $0.matcher.takenByPosition.values.map(\.record).min() })
+        else { return }
+        throw pause(
+            "this code starts the at-most-once step \(step.key), which is new before the recorded \(later.kind) "
+                + "\(later.key), and a call with other arguments has taken the recorded step \(taken.key)",
+            remedy: "roll back, or guard the added calls with 'patched'",
+            accepting: "starts the step, which repeats an earlier one if that record belongs to another call")
+    }
+
     // MARK: Defaults
 
     /// Returns a value with the defaults that its first decoding drew, and records this one if there is none.

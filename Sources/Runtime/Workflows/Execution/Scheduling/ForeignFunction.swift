@@ -15,7 +15,7 @@ package protocol ForeignFunction: AnyObject, Sendable {
     func advance() -> ForeignTurn
     /// The function is idle, and the scheduler has nothing to deliver.
     func didSettle()
-    /// Something was recorded for the run. On the loop.
+    /// An outcome of the function's own was recorded. On the loop.
     func didRecord()
     /// The run was cancelled, which running steps may want to know before the function does.
     func didCancelRun()

@@ -60,6 +60,7 @@ struct PendingCall {
         var undoCause: (any Error)?
         /// The call is an undo step, and the history lacks its start.
         var isNewUndo = false
+        var runsAtMostOnce = false
         var overdue: OverdueWait?
         /// The call is the timer of a timeout that expired before this execution.
         var hasExpired = false

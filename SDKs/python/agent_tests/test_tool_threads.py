@@ -1,0 +1,79 @@
+"""`def` tools share the slots of `def` steps."""
+
+import asyncio
+import threading
+
+import pytest
+
+import flotilla
+from flotilla.agents import ToolCall
+from shops import SHOPS, events_of
+
+pytestmark = pytest.mark.flotilla
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_more_tools_run_at_once_than_the_pool_of_their_framework_holds(name):
+    def meet() -> str:
+        barrier.wait(30)
+        return "met"
+
+    @flotilla.workflow
+    async def shop() -> str:
+        return await ask(" ".join(["meet"] * barrier.parties))
+
+    barrier, ask = threading.Barrier(41), SHOPS[name](meet)
+    async with flotilla.Node([shop], memory=True) as node:
+        assert (await (await node.start(shop)).result(timeout=60)).count("met") == barrier.parties
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("interruption", ["close", "pause"])
+async def test_an_at_most_once_tool_that_waits_for_a_slot_is_handed_over(name, interruption, tmp_path):
+    def pay() -> str:
+        payments.append(True)
+        return "paid"
+
+    @flotilla.step
+    def occupy() -> None:
+        is_occupied.set()
+        may_end.wait(30)
+
+    @flotilla.workflow
+    async def blocker() -> None:
+        await occupy()
+
+    @flotilla.workflow
+    async def shop() -> str:
+        return await ask("pay")
+
+    def is_waiting() -> bool:
+        return bool(node._host.threads._waiting)
+
+    is_occupied, may_end, payments = threading.Event(), threading.Event(), []
+    ask = SHOPS[name](pay, at_most_once=True)
+    async with asyncio.timeout(60):
+        async with flotilla.Node([blocker, shop], data=tmp_path, threads=1) as node:
+            await node.start(blocker)
+            await asyncio.to_thread(is_occupied.wait, 30)
+            run = await node.start(shop, id="shop")
+            while not is_waiting():
+                await asyncio.sleep(0.01)
+            if interruption == "pause":
+                await run.pause()
+                while not node._host.threads._waiting[0].is_answered:
+                    await asyncio.sleep(0.01)
+                await run.resume()
+                may_end.set()
+                await run.result()
+            else:
+                closing = asyncio.create_task(node.close())
+                while is_waiting():
+                    await asyncio.sleep(0.01)
+                may_end.set()
+                await closing
+                assert not payments
+        async with flotilla.Node([blocker, shop], data=tmp_path) as node:
+            run = node.get_run("shop")
+            assert await run.result() == "Done: paid"
+            assert len(await events_of(run, ToolCall)) == len(payments) == 1
