@@ -175,11 +175,11 @@ extension RunExecution {
             && recorded.attempts[step] == nil
         traits.hasResult = call.hasResult?(step) == true
         traits.awaitsDispatch = call.policy?.awaitsDispatch == true
+        traits.runsAtMostOnce = call.runs == .atMostOnce
         guard recorded.interruptedAt != 0, !Task.isCancelled else { return traits }
         let tried = recorded.attempts[step]
         traits.wasInDoubt = tried != nil && recorded.steps[ReplayMarker(.inDoubt, RecordKey(.step, step)).key] != nil
         if call.runs == .atMostOnce {
-            traits.runsAtMostOnce = true
             traits.isInDoubt = hasBegun(attempt: Int(tried?.effort.attempt ?? 0) + 1, at: step)
         } else if call.policy?.isCancelledWithRun != true {
             traits.isInDoubt = tried?.nextAt ?? .min <= recorded.interruptedAt
