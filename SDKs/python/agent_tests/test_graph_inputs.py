@@ -174,8 +174,21 @@ async def test_streamed_calls_that_share_an_index_and_lack_ids_stay_apart(pieces
     assert sorted(paid) == orders
 
 
-def test_a_streamed_call_that_is_repeated_with_its_id_stays_one():
-    assert len(_joined([{"index": 0, "id": "call", "name": "pay", "args": "{}"}] * 2)) == 1
+@pytest.mark.parametrize(
+    ("pieces", "calls"),
+    [
+        ([("a", "pay", '{"n":1}')] * 2, [("a", "pay", '{"n":1}')]),
+        ([("a", "pay", "{}"), ("a", "pay", '{"n":1}')], [("a", "pay", '{"n":1}')]),
+        ([("a", "pay", "{}"), ("a", "mail", "{}")], [("a", "pay", "{}"), ("a", "mail", "{}")]),
+        (
+            [("a", "pay", ""), (None, None, '{"n":1}'), ("b", "pay", ""), (None, None, '{"n":2}')],
+            [("a", "pay", '{"n":1}'), ("b", "pay", '{"n":2}')],
+        ),
+    ],
+)
+def test_streamed_calls_with_ids_and_one_index_count_once_each(pieces, calls):
+    joined = _joined([{"index": 0, "id": id, "name": name, "args": text} for id, name, text in pieces])
+    assert [(each["id"], each["name"], each["args"]) for each in joined] == calls
 
 
 async def test_a_cached_answer_may_lack_its_usage():

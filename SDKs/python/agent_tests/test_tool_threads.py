@@ -77,3 +77,25 @@ async def test_an_at_most_once_tool_that_waits_for_a_slot_is_handed_over(name, i
             run = node.get_run("shop")
             assert await run.result() == "Done: paid"
             assert len(await events_of(run, ToolCall)) == len(payments) == 1
+
+
+@pytest.mark.parametrize("name", ["openai-agents", "langgraph"])
+async def test_a_run_keeps_its_thread_until_a_call_times_out(name, caplog):
+    def look() -> str:
+        threads.append(threading.current_thread())
+        if len(threads) == 2:
+            may_end.wait(30)
+        return "seen"
+
+    @flotilla.workflow
+    async def shop() -> str:
+        return await ask("look;look")
+
+    threads, may_end = [], threading.Event()
+    ask = SHOPS[name](look, retry=flotilla.Retry(2, delay=0, attempt_timeout=1))
+    async with flotilla.Node([shop], memory=True, threads=1) as node:
+        assert await (await node.start(shop)).result(timeout=30) == "Done: seen, seen"
+        assert len(node._host.threads._abandoned) == 1
+        may_end.set()
+    assert threads[0] is threads[1] is not threads[2]
+    caplog.clear()

@@ -1,4 +1,4 @@
-"""The threads that run plain `def` steps."""
+"""The threads that run plain `def` steps and tools."""
 
 import contextlib
 import queue
@@ -24,12 +24,7 @@ class Job(Protocol):
 
     #: The number of the execution that it belongs to.
     owner: int
-    #: Otherwise it only takes a slot, and `run` is called on the loop.
-    needs_thread: bool
-
-    @property
-    def is_answered(self) -> bool:
-        """Whether nothing waits for it any more."""
+    is_answered: bool
 
     def run(self) -> None:
         """Must not raise, and must have the loop call `Threads.job_ended`."""
@@ -69,9 +64,6 @@ class Threads:
             job.set_queued(True)
 
     def _start(self, job: Job) -> None:
-        if not job.needs_thread:
-            self._busy[job] = queue.SimpleQueue()
-            return job.run()
         inbox = self._take_idle(job.owner)
         if inbox is None:
             if self._idle and len(self._busy) + self._idle_count >= self._limit:

@@ -64,7 +64,6 @@ class Work:
 
     #: The number of its execution, if it runs on a thread.
     owner = 0
-    needs_thread = True
     #: A pool or a thread was refused to the function, because the interpreter is exiting.
     refusal_at_exit: RuntimeError | None = None
     #: The options of its `FAILED` frame.

@@ -3,13 +3,16 @@
 import contextlib
 import inspect
 from collections.abc import Iterator
+from datetime import date
+from decimal import Decimal
+from enum import Enum
 from typing import Any
 
 from .._encoding import warn
 from ._context import encoded_members, public_members
 from ._outlines import outline, state_of
 
-_PLAIN = (list, dict, set, str, int, float, type(None))
+_PLAIN = (list, tuple, dict, set, str, int, float, Decimal, date, Enum, type(None))
 
 
 def _variables(function: Any) -> dict[str, object]:

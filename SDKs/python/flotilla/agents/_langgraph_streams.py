@@ -94,7 +94,7 @@ class Tokens(AsyncCallbackHandler):
 
 
 def _joined(chunks: list[ToolCallChunk]) -> list[ToolCallChunk]:
-    """Some servers give all calls one index and no ID. A name and more arguments after a whole object begin a call."""
+    """Some servers give all calls one index. A name and more arguments after a whole object begin a call."""
     calls: list[list[ToolCallChunk]] = []
     latest: dict[int | None, list[ToolCallChunk]] = {}
     for chunk in chunks:
@@ -102,14 +102,20 @@ def _joined(chunks: list[ToolCallChunk]) -> list[ToolCallChunk]:
             calls.append(call := latest.setdefault(chunk["index"], []))
         elif (chunk["args"] or "").lstrip().startswith("{"):
             end = max((place + 1 for place, each in enumerate(call) if each["args"]), default=0)
-            head = (*call[end:], chunk)
-            may_begin = any(each["name"] for each in head) and not any(each["id"] for each in head)
-            if may_begin and isinstance(parsed("".join(each["args"] or "" for each in call)), dict):
+            has_name = any(each["name"] for each in (*call[end:], chunk))
+            if has_name and isinstance(parsed("".join(each["args"] or "" for each in call)), dict):
                 calls.append(following := call[end:])
                 del call[end:]
                 latest[chunk["index"]] = call = following
         call.append(chunk)
-    return [each for call in calls for each in merge_lists([], *([chunk] for chunk in call)) or ()]
+    joined = [each for call in calls for each in merge_lists([], *([chunk] for chunk in call)) or ()]
+    return [each for place, each in enumerate(joined) if not any(_replaces(new, each) for new in joined[place + 1 :])]
+
+
+def _replaces(new: ToolCallChunk, old: ToolCallChunk) -> bool:
+    """Whether a server has sent a call again, or had only announced it."""
+    is_same = all(new[key] == old[key] for key in ("index", "id", "name"))
+    return is_same and bool(old["id"]) and old["args"] in (new["args"], "{}")
 
 
 def _provider_usage(usage: Any, metadata: dict[str, Any]) -> dict[str, Any]:

@@ -19,7 +19,8 @@ from .._equal_values import SCALARS
 from ._aliases import parts_of
 
 _BUFFERS = (io.StringIO, io.BytesIO, array.array)
-_SAMPLE_MAX = 1_000
+_SEQUENCES = (list, tuple, set, frozenset, collections.deque)
+_SAMPLE_MAX = 10_000
 
 
 def state_of(part: Any) -> object:
@@ -50,18 +51,22 @@ def _leaf(part: object) -> object:
 
 def is_opaque(value: object) -> bool:
     """Whether an outline shows nothing of a value but its class."""
-    return not isinstance(value, _BUFFERS) and parts_of(value) is None and _leaf(value) is type(value)
+    is_container = isinstance(value, (*_BUFFERS, *_SEQUENCES, dict)) or parts_of(value) is not None
+    return not is_container and _leaf(value) is type(value)
 
 
 def outline(value: object) -> str:
     """Stands for the data in a value, also those without JSON. Of a large one, it has only the start and the sizes."""
-    lines, pending, seen = [], list[object]([[value]]), set[int]()
+    lines, pending, seen, room = list[object](), list[Any]([[value]]), set[int](), _SAMPLE_MAX
     for container in pending:
-        parts = parts_of(container) or {}
-        sample = [*itertools.islice(parts.items(), _SAMPLE_MAX)]
-        lines.append((len(parts), [(_leaf(key), _leaf(part)) for key, part in sample]))
-        for _, part in sample:
-            if type(part) not in SCALARS and len(seen) < _SAMPLE_MAX and id(part) not in seen:
+        is_listed = isinstance(container, _SEQUENCES)
+        parts = container if is_listed or isinstance(container, dict) else parts_of(container) or {}
+        sample = [*itertools.islice(enumerate(parts) if is_listed else parts.items(), room)]
+        room -= len(sample)
+        lines.append(len(parts))
+        for key, part in sample:
+            lines += _leaf(key), type(part) if isinstance(part, _SEQUENCES) else _leaf(part)
+            if type(part) not in SCALARS and id(part) not in seen:
                 seen.add(id(part))
                 pending.append(part)
     return repr(lines)

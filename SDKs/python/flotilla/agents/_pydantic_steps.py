@@ -124,7 +124,7 @@ def is_def(function: Any) -> bool:
 
 
 async def _run_sync(function: Callable[..., Any], *args: Any, **options: Any) -> Any:
-    """A tool with a slot does not wait for anyio's limit."""
+    """A tool with a slot does not wait for anyio's limit. It keeps anyio's thread, which `from_thread` needs."""
     return await run_sync(function, *args, **options | ({"limiter": anyio.CapacityLimiter(1)} if has_slot() else {}))
 
 

@@ -1,4 +1,4 @@
-"""Gives a `def` tool the slot of a `def` step, and a thread of its own.
+"""Runs a `def` tool on the threads of `def` steps.
 
 In a framework's small pool, it would wait although its attempt has begun, and a closing host could not hand it over.
 """
@@ -8,33 +8,59 @@ import concurrent.futures
 import contextlib
 import contextvars
 import functools
+import queue
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 from .. import _attempts
 
-#: The loop of the running tool that has a slot.
-_slot_loop = contextvars.ContextVar[object]("flotilla.slot_loop", default=None)
-
 
 class _Slot:
-    """The place of an attempt among the jobs of its host's threads."""
-
-    needs_thread = False
+    """The job of an attempt among its host's threads. It runs at most one function."""
 
     def __init__(self, attempt: _attempts.Attempt) -> None:
-        self._attempt, self.owner = attempt, attempt.execution.number
-        self.granted: asyncio.Future[None] = attempt.host.loop.create_future()
+        self.host, self.owner, self.is_answered = attempt.host, attempt.execution.number, False
         self.set_queued, self.decline, self.raised = attempt.set_queued, attempt.decline, attempt.raised
+        self.granted: asyncio.Future[None] = self.host.loop.create_future()
+        #: The result of the function, once the slot has got one.
+        self.outcome: concurrent.futures.Future[Any] | None = None
+        self.inbox = queue.SimpleQueue[Callable[[], Any] | None]()
         # The host answers for an attempt that it hands over.
-        attempt.on_answer = self.granted.cancel
+        attempt.on_answer = self._withdraw
 
-    @property
-    def is_answered(self) -> bool:
-        return self.granted.cancelled()
+    def _withdraw(self) -> None:
+        self.is_answered |= self.granted.cancel()
+
+    def _grant(self) -> None:
+        if not self.granted.done():
+            self.granted.set_result(None)
+
+    def _on_loop(self, function: Callable[[], object]) -> None:
+        # The loop may have closed meanwhile.
+        with contextlib.suppress(RuntimeError):
+            self.host.loop.call_soon_threadsafe(function)
 
     def run(self) -> None:
-        self.granted.set_result(None)
+        self._on_loop(self._grant)
+        function, outcome, report = self.inbox.get(), self.outcome, None
+        if function is not None and outcome is not None and outcome.set_running_or_notify_cancel():
+            try:
+                report = functools.partial(outcome.set_result, function())
+            except BaseException as problem:
+                report = functools.partial(outcome.set_exception, problem)
+        # The next call of the run can then take this thread.
+        self._on_loop(lambda: self.host.threads.job_ended(self, self.host.has_execution(self.owner)))
+        if report is not None:
+            report()
+
+    def end(self) -> None:
+        self.is_answered |= self.granted.cancelled()
+        self.inbox.put(None)
+        if self.outcome is not None and self.outcome.running() and not self.host.is_stopping:
+            self.host.threads.abandon(self)
+
+
+_slot = contextvars.ContextVar[_Slot | None]("flotilla.slot", default=None)
 
 
 @contextlib.asynccontextmanager
@@ -42,27 +68,24 @@ async def thread_slot() -> AsyncIterator[None]:
     """Encloses the whole attempt of a `def` tool."""
     attempt = _attempts.current.get()
     assert attempt is not None
-    attempt.host.threads.submit(slot := _Slot(attempt))
+    _slot.set(slot := _Slot(attempt))
+    attempt.host.threads.submit(slot)
     try:
         await slot.granted
-        _slot_loop.set(attempt.host.loop)
         yield
     finally:
-        attempt.host.threads.job_ended(slot, False)
+        slot.end()
 
 
 def has_slot() -> bool:
-    """Whether the running task belongs to such an attempt."""
-    return _slot_loop.get() is asyncio.get_running_loop()
+    """Whether the running task belongs to such an attempt, and its thread is unused."""
+    return (slot := _slot.get()) is not None and slot.outcome is None and slot.host.loop is asyncio._get_running_loop()
 
 
 async def to_thread(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-    """Like `asyncio.to_thread`, but a tool with a slot does not wait for the loop's pool."""
-    if not has_slot():
+    """Like `asyncio.to_thread`, but a tool runs on the thread of its slot."""
+    if (slot := _slot.get()) is None or not has_slot():
         return await asyncio.to_thread(function, *args, **kwargs)
-    call = functools.partial(contextvars.copy_context().run, function, *args, **kwargs)
-    pool = concurrent.futures.ThreadPoolExecutor(1, "flotilla-tool")
-    try:
-        return await asyncio.get_running_loop().run_in_executor(pool, call)
-    finally:
-        pool.shutdown(wait=False)
+    slot.outcome = concurrent.futures.Future()
+    slot.inbox.put(functools.partial(contextvars.copy_context().run, function, *args, **kwargs))
+    return await asyncio.wrap_future(slot.outcome)
