@@ -406,6 +406,7 @@ extension RunExecution {
                 if call.isEffect, recorded.begunAt(of: call.key) != nil { try checkPatches(continuing: call) }
                 guard let traits = state.withLock({ $0.scheduler.calls[call]?.traits }), let position = traits.madeAt
                 else { continue }
+                if traits.runsAtMostOnce { try checkShiftedCalls(before: call) }
                 try admit(call, madeAt: position, undoing: traits.undoCause)
             }
             try checkNewBranchErrors()
