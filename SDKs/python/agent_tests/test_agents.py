@@ -6,6 +6,7 @@ import types
 from datetime import date
 from typing import Any
 
+import pydantic
 import pytest
 from pydantic import BaseModel, SecretStr
 
@@ -186,6 +187,23 @@ async def test_the_text_of_a_long_error_says_that_it_is_cut() -> None:
         return str(caught.value)
 
     assert await result_of(ask) == "x" * 4_000 + "... (1000 more characters)"
+
+
+@pytest.mark.parametrize("count", [25, 1_000])
+async def test_a_validation_error_keeps_its_inputs_and_counts_the_problems_that_do_not_fit(count: int) -> None:
+    async def body() -> None:
+        pydantic.TypeAdapter(list[int]).validate_python(["many"] * count)
+
+    async def ask(_: str) -> list[Any]:
+        with pytest.raises(pydantic.ValidationError) as caught:
+            await record("read", body, Options())
+        return [(each["input"], each["msg"]) for each in caught.value.errors()]
+
+    problems = await result_of(ask)
+    kept = [given for given, _ in problems if given == "many"]
+    rest = [[None, f"{count - len(kept)} more errors are left out"]] if count > 25 else []
+    assert problems[len(kept) :] == rest
+    assert len(kept) >= 25
 
 
 class Refused(Exception):

@@ -506,3 +506,46 @@ async def test_an_added_question_does_not_make_an_edited_one_repeat_its_at_most_
         assert "starts the at-most-once step tool:pay#1" in await reason_for_pause(run)
     assert len(payments) == 1
     caplog.clear()
+
+
+async def test_a_deploy_that_adds_a_first_agent_pauses_the_run(caplog):
+    async def pay() -> None:
+        payments.append(True)
+
+    @flotilla.workflow
+    async def shop() -> None:
+        for name in names:
+            await ask(f"pay {name}")
+        await flotilla.agents.approval("end")
+
+    ask, names, payments = SHOPS["langgraph"](pay), "ab", []
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        await events_of(run := await node.start(shop), ApprovalRequest, 1)
+        await run.pause()
+        names = "zab"
+        await run.resume()
+        assert "recorded for another response" in await reason_for_pause(run)
+    assert len(payments) == 2
+    caplog.clear()
+
+
+async def test_added_middleware_does_not_retry_a_failure_that_the_model_has_seen():
+    async def pay() -> None:
+        """Pays."""
+        payments.append(True)
+        raise ConnectionError
+
+    @flotilla.workflow
+    async def shop() -> None:
+        retrying = middleware.ToolRetryMiddleware(max_retries=retries, initial_delay=0, jitter=False)
+        await graphs.output(create_agent(graphs.chat(), [tool(pay)], middleware=[retrying]))("pay")
+        await flotilla.agents.approval("end")
+
+    retries, payments = 0, []
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        await events_of(run := await node.start(shop), ApprovalRequest, 1)
+        await run.pause()
+        retries = 1
+        await run.resume()
+        assert "for a call of tool 'pay'" in await reason_for_pause(run)
+    assert len(payments) == 1

@@ -17,6 +17,7 @@ from .. import _cleanup, _failures
 from .._attempts import Invocation
 from .._calls import Call
 from .._continuation import is_shielded
+from .._encoding import warn
 from .._error_classes import causes
 from .._execution import required
 from .._transcript_versions import enclosing_readers
@@ -161,6 +162,8 @@ class AgentRun:
             self._outer._tools += self._tools
             self._is_over = True
             return
+        if isinstance(problem, Exception) and not has_timed_out and self._root._error is None:
+            self._warn_of_running_tools(problem)
         try:
             while isinstance(problem, Exception | None) and (steps := self._steps()):
                 await asyncio.wait(steps)
@@ -173,6 +176,14 @@ class AgentRun:
                 await asyncio.wait([tool.task for tool in tools])
         if self.on_end is not None and isinstance(problem, Exception | None):
             await self.on_end(problem)
+
+    def _warn_of_running_tools(self, problem: Exception) -> None:
+        for tool in self._tools if "GraphBubbleUp" not in _class_names(problem) else ():
+            if tool.steps():
+                warn(
+                    f"tool '{tool.name}' finishes although its agent has failed, so the agent's messages lack its "
+                    "result; a later turn may call it again, unless failing tools return their errors to the model"
+                )
 
     def _steps(self) -> list[Call]:
         return [call for tool in self._tools for call in tool.steps()]

@@ -330,6 +330,7 @@ async def call_tool(
                 with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
                     return await record(f"tool:{call.name}", attempt, options, identity, context, origin.get())
         except Exception as problem:
+            decisions().note_failure()
             if show and not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
                 if not options.inline:
                     # The engine has retracted the events of the failed attempts.

@@ -250,7 +250,8 @@ class Changes:
                 if shared.get(name, data) != data:
                     warn(
                         f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "
-                        "keep the run's data in public members that encode as JSON, without clients, secrets or NaN"
+                        "keep the run's data in public members that encode as JSON, "
+                        "without clients, secrets, NaN or infinity"
                     )
             moves = aliases.moves({name: members[name] for name in after})
             changes = {}

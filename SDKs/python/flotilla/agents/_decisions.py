@@ -45,6 +45,7 @@ class _Open:
     decisions: list[str] = dataclasses.field(default_factory=list)
     is_orphan: bool = False
     has_siblings: bool = False
+    has_failed: bool = False
 
     @property
     def is_started(self) -> bool:
@@ -94,6 +95,11 @@ class Decisions:
             await required("a tool").pause_and_wait(f"{_difference(call, recorded[0], wanted)}; {remedy}")
         return recorded
 
+    def note_failure(self) -> None:
+        """Follows a failed step of the running task's call."""
+        for each in self._open:
+            each.has_failed |= each.key == origin.get()
+
     async def move_on(self, answered: Collection[object] = ()) -> list[str]:
         """Precedes a wait, or a model request that holds the results of the `answered` IDs.
 
@@ -105,7 +111,8 @@ class Decisions:
                 self._open.remove(each)
                 keys.append(each.key)
                 # A step's result shows whether it asks for approval. An inline tool has no such record.
-                if each.decisions[-1:] != ["step"]:
+                # Middleware that a deploy adds may retry a failed step.
+                if each.decisions[-1:] != ["step"] or each.has_failed:
                     due.append((each, "answered"))
             elif each.owner is run and not each.decisions:
                 due.append((each, "passed"))
@@ -130,6 +137,7 @@ class Decisions:
     async def _fix(self, entry: _Open, wanted: str, detail: object = None) -> list[Any]:
         execution, key, place = required("an agent"), entry.key, len(entry.decisions)
         entry.decisions.append(wanted)
+        entry.has_failed = False
         async with self._lock:
             recorded: list[Any] = self._granted[key].pop(0) if wanted != "ask" and self._granted.get(key) else []
             while not recorded:
@@ -158,8 +166,8 @@ class Decisions:
 def _difference(call: ToolCall, recorded: str, wanted: str) -> str:
     return (
         f"for a call of tool '{call.name}', the history has {_MEANINGS[recorded]}, and this code has "
-        f"{_MEANINGS[wanted]}: the tool, its schema, its options or a guardrail has changed, or a validator "
-        "reads the clock"
+        f"{_MEANINGS[wanted]}: the tool, its schema, its options, middleware or a guardrail has changed, "
+        "or a validator reads the clock"
     )
 
 

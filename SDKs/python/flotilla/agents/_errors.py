@@ -18,6 +18,8 @@ from ._events import has_large_number, well_formed
 _MEMBER_MAX = 4_000
 _TEXT_MAX = 1_000
 _PROBLEMS_MAX = 10
+_INVALID_MAX = 12_000
+_INPUT_MAX = 200
 _CHANGES_MAX = 16_000
 
 
@@ -56,10 +58,25 @@ def _small(value: object, default: object = None) -> Any:
     return _cut(value, _MEMBER_MAX) if isinstance(value, str) else default
 
 
+def _describe_invalid(problem: ValidationError) -> dict[str, Any]:
+    """Keeps as many problems as fit, and counts the others in a last one."""
+    hides_input, room = "input_value=" not in str(problem), _INVALID_MAX
+    invalid: list[list[Any]] = []
+    for each in problem.errors():
+        given = None if hides_input else each["input"]
+        if len(json.dumps(plain := _small(given, ...), default=repr)) > _INPUT_MAX or plain is ...:
+            plain = _cut(given if isinstance(given, str) else repr(given), _INPUT_MAX)
+        entry = well_formed([each["type"], list(each["loc"]), _cut(each["msg"], _TEXT_MAX), plain])
+        if (room := room - len(json.dumps(entry))) < 0:
+            invalid.append(["omitted", [], f"{problem.error_count() - len(invalid)} more errors are left out", None])
+            break
+        invalid.append(entry)
+    return {"title": problem.title, "invalid": invalid, "hidesInput": hides_input}
+
+
 def _describe(problem: Exception) -> dict[str, Any]:
     if isinstance(problem, ValidationError):
-        found = problem.errors()[:_PROBLEMS_MAX]
-        return {"title": problem.title, "invalid": [[each["type"], list(each["loc"]), each["msg"]] for each in found]}
+        return _describe_invalid(problem)
     described = {
         "classes": [_name(kind) for kind in type(problem).__mro__ if issubclass(kind, Exception)],
         "args": _small(problem.args, [_cut(str(problem), _MEMBER_MAX)]),
@@ -104,9 +121,10 @@ def restore(described: dict[str, Any]) -> Exception:
         return ValidationError.from_exception_data(
             described["title"],
             [
-                {"type": PydanticCustomError(kind, "{text}", {"text": text}), "loc": tuple(place), "input": None}
-                for kind, place, text in described["invalid"]
+                {"type": PydanticCustomError(kind, "{text}", {"text": text}), "loc": tuple(place), "input": given}
+                for kind, place, text, given in described["invalid"]
             ],
+            hide_input=described["hidesInput"],
         )
     classes = [Exception]
     for kind in classes:

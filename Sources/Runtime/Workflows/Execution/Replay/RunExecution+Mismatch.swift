@@ -135,7 +135,8 @@ extension RunExecution {
         func uses(_ kind: EventPosition.Kind, _ counter: CallNames.Counter, _ isRecorded: (StepKey) -> Bool)
             -> [RecordKey]
         {
-            counts.filter { $0.key.counter == counter }.compactMap { counted, count in
+            // An inserted call leaves the count of its name at 0.
+            counts.filter { $0.key.counter == counter && $0.value > 0 }.compactMap { counted, count in
                 let last = StepKey(counted.text.text, count - 1)
                 guard !counted.text.text.hasPrefix("$"), !isRecorded(last) else { return nil }
                 return RecordKey(kind, last)
