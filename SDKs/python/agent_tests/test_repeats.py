@@ -18,7 +18,7 @@ from langgraph.types import Command
 import flotilla
 import test_langgraph as graphs
 import test_openai_agents as runners
-from flotilla import _attempts, openai_agents
+from flotilla import _attempts, _encoding, openai_agents
 from flotilla.agents import ApprovalRequest, update_transcript
 from flotilla.langgraph import checkpointer, tool
 from model_server import call_of
@@ -549,3 +549,26 @@ async def test_added_middleware_does_not_retry_a_failure_that_the_model_has_seen
         await run.resume()
         assert "for a call of tool 'pay'" in await reason_for_pause(run)
     assert len(payments) == 1
+
+
+@pytest.mark.parametrize("name", ["pydantic-ai", "langgraph"])
+async def test_the_log_names_a_tool_whose_result_a_failed_agent_lacks(name, caplog):
+    async def charge() -> None:
+        has_begun.set()
+        while "finishes although" not in caplog.text:
+            await asyncio.sleep(0.01)
+
+    async def stock() -> None:
+        await has_begun.wait()
+        raise ConnectionError
+
+    @flotilla.workflow
+    async def shop() -> None:
+        with pytest.raises(ConnectionError):
+            await ask("charge stock")
+
+    _encoding.warn.cache_clear()
+    ask, has_begun = SHOPS[name](charge, stock), asyncio.Event()
+    async with flotilla.Node([shop], memory=True) as node:
+        await (await node.start(shop)).result(timeout=20)
+    assert "tool 'charge' finishes although its agent has failed" in caplog.text

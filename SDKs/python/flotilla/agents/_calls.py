@@ -158,6 +158,10 @@ async def _interruptibly(body: Body) -> Any:
     return task.result()
 
 
+def _named(asker: str) -> str:
+    return f"'{asker}'" if asker else "code outside a named agent or node"
+
+
 async def request_model(
     body: Body,
     options: Options,
@@ -191,14 +195,14 @@ async def request_model(
     recorded = await record("model", request, options, (own, place), response="".join(calls[:1]))
     if recorded["place"][0] == own and recorded["place"][1] != place:
         await required("an agent").pause_and_wait(
-            f"a model request of '{asker}' would get the answer to another one with the same messages, "
+            f"a model request of {_named(asker)} would get the answer to another one with the same messages, "
             "so the run can continue only in a fork from an earlier step"
         )
     # Outside strict mode, a request with other messages takes the record at its position.
     if recorded["asker"] != asker:
         required("an agent").doubt(
-            f"a model request of '{asker}' would get an answer that was recorded for '{recorded['asker']}', "
-            "which is right only if that agent or node was renamed"
+            f"a model request of {_named(asker)} would get an answer that was recorded for "
+            f"{_named(recorded['asker'])}, which is right only if that agent or node was renamed"
         )
     decisions().expect(calls_in(recorded["response"]), recorded["id"])
     return recorded["response"]
