@@ -11,7 +11,7 @@ import pytest
 from pydantic import BaseModel, SecretStr
 
 import flotilla
-from flotilla.agents import Text, answer, approval, events, is_transient, retry_after, text_writer
+from flotilla.agents import Text, _errors, answer, approval, events, is_transient, retry_after, text_writer
 from flotilla.agents._calls import Options, record
 from flotilla.agents._context import own_context
 from shops import events_of, replayed_in_reverse, result_of, started
@@ -204,6 +204,12 @@ async def test_a_validation_error_keeps_its_inputs_and_counts_the_problems_that_
     rest = [[None, f"{count - len(kept)} more errors are left out"]] if count > 25 else []
     assert problems[len(kept) :] == rest
     assert len(kept) >= 25
+
+
+def test_a_validation_error_does_not_record_the_object_that_lacks_a_field() -> None:
+    with pytest.raises(pydantic.ValidationError) as caught:
+        pydantic.create_model("Login", user=str, password=pydantic.SecretStr)(password="hunter2")
+    assert "hunter2" not in str(_errors.CallFailed(caught.value, {}, "").raised)
 
 
 class Refused(Exception):

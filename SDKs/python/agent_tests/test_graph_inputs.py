@@ -179,6 +179,7 @@ async def test_streamed_calls_that_share_an_index_and_lack_ids_stay_apart(pieces
     [
         ([("a", "pay", '{"n":1}')] * 2, [("a", "pay", '{"n":1}')]),
         ([("a", "pay", "{}"), ("a", "pay", '{"n":1}')], [("a", "pay", '{"n":1}')]),
+        ([("a", "pay", '{"n": 1}'), ("a", "pay", '{"n":1}'), ("a", "pay", "{}")], [("a", "pay", '{"n":1}')]),
         ([("a", "pay", "{}"), ("a", "mail", "{}")], [("a", "pay", "{}"), ("a", "mail", "{}")]),
         (
             [("a", "pay", ""), (None, None, '{"n":1}'), ("b", "pay", ""), (None, None, '{"n":2}')],

@@ -529,7 +529,7 @@ async def test_a_deploy_that_adds_a_first_agent_pauses_the_run(caplog):
     caplog.clear()
 
 
-async def test_added_middleware_does_not_retry_a_failure_that_the_model_has_seen():
+async def test_added_middleware_does_not_retry_a_failure_that_the_model_has_seen(caplog):
     async def pay() -> None:
         """Pays."""
         payments.append(True)
@@ -537,7 +537,7 @@ async def test_added_middleware_does_not_retry_a_failure_that_the_model_has_seen
 
     @flotilla.workflow
     async def shop() -> None:
-        retrying = middleware.ToolRetryMiddleware(max_retries=retries, initial_delay=0, jitter=False)
+        retrying = middleware.ToolRetryMiddleware(max_retries=retries, initial_delay=0.01, jitter=False)
         await graphs.output(create_agent(graphs.chat(), [tool(pay)], middleware=[retrying]))("pay")
         await flotilla.agents.approval("end")
 
@@ -549,6 +549,8 @@ async def test_added_middleware_does_not_retry_a_failure_that_the_model_has_seen
         await run.resume()
         assert "for a call of tool 'pay'" in await reason_for_pause(run)
     assert len(payments) == 1
+    # The engine warns of the added backoff.
+    caplog.clear()
 
 
 @pytest.mark.parametrize("name", ["pydantic-ai", "langgraph"])

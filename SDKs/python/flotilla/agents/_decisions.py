@@ -17,14 +17,14 @@ from .._encoding import encode
 from .._execution import required
 from ._agent_runs import AgentRun, current_agent, enclosing_origin, origin, owner
 from ._events import ToolCall
-from ._replay import count, digest, local
+from ._replay import count, digest, local, retried_failures
 
 _MEANINGS = {
     "ask": "a request for approval",
     "step": "a start as a step",
     "inline": "an inline start",
     "invalid": "invalid arguments",
-    "answered": "an answer to the model without a start",
+    "answered": "an answer to the model instead of a start",
     "passed": "another request or approval before any start",
     "ended": "the agent's end before any start",
     "failed": "the agent's failure before any start",
@@ -117,7 +117,7 @@ class Decisions:
             elif each.owner is run and not each.decisions:
                 due.append((each, "passed"))
         for each, decision in due:
-            await self._leave(each, decision)
+            await self._leave(each, decision, required("an agent").time() if each.has_failed else None)
         return sorted(keys)
 
     async def _end(self, run: AgentRun, problem: BaseException | None) -> None:
@@ -146,6 +146,8 @@ class Decisions:
                     if recorded[1] is None or execution.time() <= recorded[1]:
                         execution.doubt(_difference(entry.call, "failed", wanted))
                     recorded = []
+                elif recorded[0] == "answered" != wanted and _may_be_redone(recorded[1]):
+                    recorded = []
         entry.decisions[place] = recorded[0]
         execution.branch().raise_owed()
         return recorded
@@ -161,6 +163,12 @@ class Decisions:
         use = count(f"call:{key}") if use is None else use
         # A fork drops the records with this prefix that follow its step.
         return parse(await required("an agent")._fix_defaults(f"call:{key}", use, encode(own)))
+
+
+def _may_be_redone(failed_at: float | None) -> bool:
+    """Whether an operator's retry has undone a failure up to that time, and the function has got past it."""
+    is_past = failed_at is not None and required("an agent").time() > failed_at
+    return is_past and any(each <= (failed_at or 0) for each in retried_failures())
 
 
 def _difference(call: ToolCall, recorded: str, wanted: str) -> str:

@@ -14,14 +14,10 @@ from ._aliases import parts_of
 from ._captures import captured
 from ._context import encoded_members, public_members
 from ._decisions import decisions
-from ._replay import digest, local
+from ._replay import digest, local, retried_failures
 
 _OTHER = "if it is another one, as for the customer whose work is redone"
 _EDITED = "if a deploy, a clock or a random value has caused the difference"
-
-
-def _retried_failures() -> list[float]:
-    return [each / 1e9 for each in required("an agent").facts.get("retriedFailures", ())]
 
 
 @dataclasses.dataclass
@@ -32,7 +28,7 @@ class _Call:
     #: The same, with the first content of its members. Agents may change what they share with later ones.
     first_context: str = ""
     #: How many retries the run had had.
-    retries: int = dataclasses.field(default_factory=lambda: len(_retried_failures()))
+    retries: int = dataclasses.field(default_factory=lambda: len(retried_failures()))
     time: float = dataclasses.field(default_factory=lambda: required("an agent").time())
 
     async def recorded(self, key: str) -> "_Call":
@@ -50,7 +46,7 @@ class _Call:
 
     @property
     def follows_undone_failure(self) -> bool:
-        return any(each <= self.time for each in _retried_failures()[self.retries :])
+        return any(each <= self.time for each in retried_failures()[self.retries :])
 
     def is_delayed(self, recorded: "_Call") -> bool:
         """Whether a retry has put redone calls before this one. A deploy's added step only changes the time."""

@@ -12,14 +12,15 @@ from typing import Any
 
 from pydantic_core import PydanticCustomError, ValidationError
 
+from .._equal_values import SCALARS
 from .._error_classes import error
 from ._events import has_large_number, well_formed
 
 _MEMBER_MAX = 4_000
 _TEXT_MAX = 1_000
-_PROBLEMS_MAX = 10
+_GROUP_MAX = 10
 _INVALID_MAX = 12_000
-_INPUT_MAX = 200
+_INPUT_MAX = 50
 _CHANGES_MAX = 16_000
 
 
@@ -58,15 +59,21 @@ def _small(value: object, default: object = None) -> Any:
     return _cut(value, _MEMBER_MAX) if isinstance(value, str) else default
 
 
+def _shown_input(given: object, is_hidden: bool) -> object:
+    """Keeps only a single value. An object, such as that of a missing field, may hold secrets."""
+    placeholder = f"<{type(given).__name__}>"
+    if is_hidden or type(given) not in SCALARS:
+        return placeholder
+    return _cut(given, _INPUT_MAX) if isinstance(given, str) else _small(given, placeholder)
+
+
 def _describe_invalid(problem: ValidationError) -> dict[str, Any]:
     """Keeps as many problems as fit, and counts the others in a last one."""
     hides_input, room = "input_value=" not in str(problem), _INVALID_MAX
     invalid: list[list[Any]] = []
     for each in problem.errors():
-        given = None if hides_input else each["input"]
-        if len(json.dumps(plain := _small(given, ...), default=repr)) > _INPUT_MAX or plain is ...:
-            plain = _cut(given if isinstance(given, str) else repr(given), _INPUT_MAX)
-        entry = well_formed([each["type"], list(each["loc"]), _cut(each["msg"], _TEXT_MAX), plain])
+        given = _shown_input(each["input"], hides_input or each["type"] == "extra_forbidden")
+        entry = well_formed([each["type"], list(each["loc"]), _cut(each["msg"], _TEXT_MAX), given])
         if (room := room - len(json.dumps(entry))) < 0:
             invalid.append(["omitted", [], f"{problem.error_count() - len(invalid)} more errors are left out", None])
             break
@@ -94,7 +101,7 @@ def _describe(problem: Exception) -> dict[str, Any]:
             if item is not None
         }
     if isinstance(problem, ExceptionGroup):
-        described |= {"args": [problem.message], "members": [*map(_describe, problem.exceptions[:_PROBLEMS_MAX])]}
+        described |= {"args": [problem.message], "members": [*map(_describe, problem.exceptions[:_GROUP_MAX])]}
     return described
 
 

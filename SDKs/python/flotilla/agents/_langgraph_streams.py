@@ -108,14 +108,13 @@ def _joined(chunks: list[ToolCallChunk]) -> list[ToolCallChunk]:
                 del call[end:]
                 latest[chunk["index"]] = call = following
         call.append(chunk)
-    joined = [each for call in calls for each in merge_lists([], *([chunk] for chunk in call)) or ()]
-    return [each for place, each in enumerate(joined) if not any(_replaces(new, each) for new in joined[place + 1 :])]
-
-
-def _replaces(new: ToolCallChunk, old: ToolCallChunk) -> bool:
-    """Whether a server has sent a call again, or had only announced it."""
-    is_same = all(new[key] == old[key] for key in ("index", "id", "name"))
-    return is_same and bool(old["id"]) and old["args"] in (new["args"], "{}")
+    joined: dict[object, ToolCallChunk] = {}
+    for place, each in enumerate(each for call in calls for each in merge_lists([], *([c] for c in call)) or ()):
+        # A server may announce a call without arguments, or send it again.
+        key = (each["index"], each["id"], each["name"]) if each["id"] and each["index"] is not None else place
+        if key not in joined or parsed(each["args"]):
+            joined[key] = each
+    return list(joined.values())
 
 
 def _provider_usage(usage: Any, metadata: dict[str, Any]) -> dict[str, Any]:

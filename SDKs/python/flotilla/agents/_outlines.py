@@ -21,6 +21,7 @@ from ._aliases import parts_of
 _BUFFERS = (io.StringIO, io.BytesIO, array.array)
 _SEQUENCES = (list, tuple, set, frozenset, collections.deque)
 _SAMPLE_MAX = 10_000
+_PARTS_MAX = 1_000
 
 
 def state_of(part: Any) -> object:
@@ -61,7 +62,7 @@ def outline(value: object) -> str:
     for container in pending:
         is_listed = isinstance(container, _SEQUENCES)
         parts = container if is_listed or isinstance(container, dict) else parts_of(container) or {}
-        sample = [*itertools.islice(enumerate(parts) if is_listed else parts.items(), room)]
+        sample = [*itertools.islice(enumerate(parts) if is_listed else parts.items(), min(room, _PARTS_MAX))]
         room -= len(sample)
         lines.append(len(parts))
         for key, part in sample:

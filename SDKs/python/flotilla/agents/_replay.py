@@ -34,6 +34,11 @@ def count(kind: str) -> int:
     return next(local(kind, itertools.count))
 
 
+def retried_failures() -> list[float]:
+    """Returns the times of the failures that operators have retried, in the order of those retries."""
+    return [each / 1e9 for each in required("an agent").facts.get("retriedFailures", ())]
+
+
 async def settled() -> None:
     """Returns when all other tasks of the execution wait."""
     for _ in range(YIELDS_MAX):

@@ -1,4 +1,4 @@
-"""Runs a `def` tool on the threads of `def` steps.
+"""Runs a `def` tool on the threads of `def` steps. One of pydantic-ai only holds such a thread.
 
 In a framework's small pool, it would wait although its attempt has begun, and a closing host could not hand it over.
 """
@@ -24,6 +24,7 @@ class _Slot:
         self.granted: asyncio.Future[None] = self.host.loop.create_future()
         #: The result of the function, once the slot has got one.
         self.outcome: concurrent.futures.Future[Any] | None = None
+        self.is_unused = True
         self.inbox = queue.SimpleQueue[Callable[[], Any] | None]()
         # The host answers for an attempt that it hands over.
         attempt.on_answer = self._withdraw
@@ -55,6 +56,7 @@ class _Slot:
 
     def end(self) -> None:
         self.is_answered |= self.granted.cancelled()
+        self.is_unused = False
         self.inbox.put(None)
         if self.outcome is not None and self.outcome.running() and not self.host.is_stopping:
             self.host.threads.abandon(self)
@@ -79,13 +81,13 @@ async def thread_slot() -> AsyncIterator[None]:
 
 def has_slot() -> bool:
     """Whether the running task belongs to such an attempt, and its thread is unused."""
-    return (slot := _slot.get()) is not None and slot.outcome is None and slot.host.loop is asyncio._get_running_loop()
+    return (slot := _slot.get()) is not None and slot.is_unused and slot.host.loop is asyncio._get_running_loop()
 
 
 async def to_thread(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     """Like `asyncio.to_thread`, but a tool runs on the thread of its slot."""
     if (slot := _slot.get()) is None or not has_slot():
         return await asyncio.to_thread(function, *args, **kwargs)
-    slot.outcome = concurrent.futures.Future()
+    slot.outcome, slot.is_unused = concurrent.futures.Future(), False
     slot.inbox.put(functools.partial(contextvars.copy_context().run, function, *args, **kwargs))
     return await asyncio.wrap_future(slot.outcome)

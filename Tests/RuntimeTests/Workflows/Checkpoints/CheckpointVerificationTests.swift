@@ -32,17 +32,23 @@ import Testing
         try await withNode(configuration, workflows: [Self.recording]) { node async throws in
             #expect(try await node.start(Self.recording, id: "a", input: 40).result() == 40)
             #expect(try await node.start(Self.recording, id: "b", input: 5).result() == 5)
-            // An old snapshot goes once the log names a newer one, which has all of both runs.
-            let place = DataDirectory.snapshotDirectory(of: directory)
-            for number in 0..<500 {
-                _ = try await node.start(Self.recording, id: "c\(number)", input: 0).result()
-                let names = try files.list(place).filter { $0.hasPrefix("2-") && $0.hasSuffix(".snap") }
-                let indexes = names.compactMap { UInt64($0.split(separator: "-")[2]) }.sorted()
-                if let first = indexes.first, first > 200 { break }
-                try #require(number < 499, "no snapshot was named: \(names)")
+            try await awaitSnapshot(in: directory) {
+                _ = try await node.start(Self.recording, id: $0, input: 0).result()
             }
         }
         try await body(directory)
+    }
+
+    /// Fills the log until it names a snapshot of its first 200 entries. An older snapshot is deleted only then.
+    private func awaitSnapshot(in directory: String, run: (_ id: String) async throws -> Void) async throws {
+        let place = DataDirectory.snapshotDirectory(of: directory)
+        for number in 0..<500 {
+            try await run("c\(number)")
+            let names = try files.list(place).filter { $0.hasPrefix("2-") && $0.hasSuffix(".snap") }
+            let indexes = names.compactMap { UInt64($0.split(separator: "-")[2]) }.sorted()
+            if let first = indexes.first, first > 200 { break }
+            try #require(number < 499, "no snapshot was named: \(names)")
+        }
     }
 
     private func verify(_ directory: String) throws -> (StorageReport, CheckpointVerification) {
@@ -140,6 +146,8 @@ import Testing
         try await withNode(configuration, workflows: [looping]) { node async throws in
             #expect(try await node.start(looping, id: "a", input: 200).result() == 200)
             #expect(try await node.describe("a").earlierSteps == 197)
+            // The log would otherwise write the missing step again.
+            try await awaitSnapshot(in: directory) { _ = try await node.start(looping, id: $0, input: 0).result() }
         }
         let (sound, history) = try verify(directory)
         #expect(sound.problems.isEmpty && sound.snapshots > 0 && history.records == 197)
