@@ -162,6 +162,10 @@ extension RunExecution {
         // The timer of a timeout that the run had left in time fires as soon as an added call waits inside it.
         let skipped = state.withLock { state -> RecordKey? in
             guard state.scheduler.position.isAdded(call) else { return nil }
+            // A block that ends cancels its own timer, which skips nothing. An added call inside it is checked itself.
+            if call.kind == .sleep, Run.Timer.isTimeout(state.matcher.fingerprint(of: call), name: call.key.name) {
+                return nil
+            }
             _ = state.unclaimed.first(after: state.scheduler.position.ofWaits)
             return state.unclaimed.firstPassed(after: position)
         }
