@@ -8,7 +8,8 @@ extension WorkflowEngine {
     /// Begins a run with what another one of the group has recorded before a step.
     /// - Throws: `WorkflowError` with `notFound`; `invalidInput` where it has not recorded the step, or too much before it
     ///   that is in the history (`ForkArchive.bytesMax`); `wrongState`,
-    ///   `conflict`, `invalidName`, `tooManyWorkflows`, `overloaded`, `unavailable` or `stopped`; `CancellationError`.
+    ///   `conflict`, `invalidName`, `tooManyWorkflows`, `overloaded`, `unavailable` or `stopped`; `unknownPayloadKey` or
+    ///   `damagedPayload` for a value that may hold a token; `CancellationError`.
     package func fork(_ request: ForkRunRequest) async throws -> StartedRun {
         let source = try await recordedRun(RunKey(defaultNamespace, request.id))
         guard !source.type.name.hasPrefix("$") else {
@@ -63,34 +64,53 @@ extension WorkflowEngine {
     private func bring(_ source: Run, into fork: inout ForkRun, _ id: String) async throws {
         let key = RunKey(defaultNamespace, id)
         fork.start.input = source.content?.inputBytes == nil ? [] : try await withContent(source, key).input
-        fork.archive = try await archive(of: source, before: fork.origin.step, id, besides: fork.start.input.count)
+        fork.archive = try await archive(of: source, for: fork, id)
         if environment.context.featureLevel.agreed >= FeatureLevel.release4 { fork.readAt = source.lastPlace }
-        if source.messages?.awakeables.count ?? 0 > 0 { try readdressTokens(in: &fork) }
     }
 
-    /// A reader of the fork's streams and checkpoints would otherwise answer the source.
-    private func readdressTokens(in fork: inout ForkRun) throws {
-        guard var values = fork.archive?.values else { return }
+    /// Gives a value the fork's tokens. A reader of the fork's streams and checkpoints would otherwise answer the source.
+    private func readdressed(_ record: CheckpointRecord, of source: Run, for fork: ForkRun) throws -> CheckpointRecord {
+        guard source.messages?.awakeables.count ?? 0 > 0 else { return record }
+        let plain: [UInt8]
+        do throws(WorkflowError) {
+            plain = try environment.codec.decode(record.value)
+        } catch {
+            throw WorkflowError(
+                error.code,
+                "cannot fork '\(fork.origin.source.workflowID)', because this node cannot read a checkpoint or a stream "
+                    + "that may hold the token of an awakeable: \(error.message)")
+        }
         let address = RunAddress(workflowID: fork.start.workflowID, runID: fork.start.runID)
-        for series in values.indices {
-            for (place, record) in values[series].records.enumerated() {
-                guard let plain = try? environment.codec.decode(record.value),
-                    let changed = AwakeableToken.readdressing(
-                        plain, from: fork.origin.source.runID, to: address, in: environment.group)
-                else { continue }
-                let payload = try environment.codec.encode(changed)
-                values[series].records[place].value =
-                    StreamRecord(record.value).map { StreamRecord($0.kind, from: $0.source, payload: payload).bytes }
-                    ?? payload
+        guard
+            let changed = AwakeableToken.readdressing(
+                plain, from: fork.origin.source, to: address, in: environment.group)
+        else { return record }
+        let payload = try environment.codec.encode(changed)
+        var record = record
+        record.value =
+            StreamRecord(record.value).map { StreamRecord($0.kind, from: $0.source, payload: payload).bytes } ?? payload
+        return record
+    }
+
+    /// The same for checkpoints, whose growth is taken from `room`.
+    /// - Returns: nil if they no longer fit.
+    private func readdressed(
+        _ checkpoints: [ForkArchive.Series], of source: Run, for fork: ForkRun, room: Int
+    ) throws -> (series: [ForkArchive.Series], room: Int)? {
+        var (series, room) = (checkpoints, room)
+        for index in series.indices {
+            for (place, record) in checkpoints[index].records.enumerated() {
+                series[index].records[place] = try readdressed(record, of: source, for: fork)
+                room -= series[index].records[place].value.count - record.value.count
+                guard room >= 0 else { return nil }
             }
         }
-        fork.archive?.values = values
+        return (series, room)
     }
 
     /// Reads the source's steps and values that a fork has to bring along; nil where all are in the state.
-    private func archive(
-        of source: Run, before step: StepKey, _ id: String, besides inputBytes: Int
-    ) async throws -> ForkArchive? {
+    private func archive(of source: Run, for fork: ForkRun, _ id: String) async throws -> ForkArchive? {
+        let (step, inputBytes) = (fork.origin.step, fork.start.input.count)
         let keepsValues = environment.context.featureLevel.agreed >= FeatureLevel.release4
         let all = source.checkpoints.sorted().filter { keepsValues && $0.value.first == 0 }
         let written = all.filter { source.steps[.writer(of: $0.key, 0)] != nil }
@@ -133,11 +153,19 @@ extension WorkflowEngine {
                 found.series.append(series)
             }
             // A step can read a checkpoint, so those come before the streams.
-            var inherited = InheritedCheckpoints(of: source, for: found, room: room)
-            for (name, latest) in written where !StreamKey.isStream(name) {
-                try await inherited.read(CheckpointKey(run: owner, name: name), count: latest.count, from: journal)
+            // Longer tokens can make them outgrow the room, so each further pass reserves more of it for that.
+            for share in sequence(first: room, next: { $0 > 0 ? $0 / 4 * 3 : nil }) {
+                var inherited = InheritedCheckpoints(of: source, for: found, room: share)
+                for (name, latest) in written where !StreamKey.isStream(name) {
+                    try await inherited.read(CheckpointKey(run: owner, name: name), count: latest.count, from: journal)
+                }
+                let spare = room - share + inherited.room
+                guard let fitted = try readdressed(inherited.series, of: source, for: fork, room: spare) else {
+                    continue
+                }
+                (found.values, found.omitted, room) = (fitted.series, inherited.omitted, fitted.room)
+                break
             }
-            (found.values, found.omitted, room) = (inherited.series, inherited.omitted, inherited.room)
             for (name, latest) in written where StreamKey.isStream(name) {
                 var series = ForkArchive.Series(name: name, end: latest.count)
                 let roomBefore = room
@@ -145,7 +173,11 @@ extension WorkflowEngine {
                     let page = try await journal.page(
                         of: CheckpointKey(run: owner, name: name), from: UInt64(series.records.count), limit: 256,
                         until: series.end)
-                    for record in page where !series.isCut { try? take(record, into: &series, before: found.before) }
+                    for record in page where !series.isCut && room >= 0 {
+                        let isKept = record.recordedAt < found.before
+                        let value = isKept ? try readdressed(record, of: source, for: fork) : record
+                        try? take(value, into: &series, before: found.before)
+                    }
                 }
                 guard room < 0 else {
                     found.values.append(series)

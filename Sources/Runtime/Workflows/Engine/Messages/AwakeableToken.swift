@@ -44,12 +44,17 @@ package struct AwakeableToken: Hashable, Sendable {
         guard text.hasPrefix(Self.prefix), let bytes = Base64URL.decode(text.dropFirst(Self.prefix.count)) else {
             return nil
         }
+        self.init(bytes, mayContinue: false)
+    }
+
+    /// - Parameter mayContinue: whatever follows the secret is ignored.
+    private init?(_ bytes: [UInt8], mayContinue: Bool) {
         var reader = ProtobufReader(bytes)
         var (workflowID, name, occurrence, group) = ("", "", UInt64(0), UInt64(0))
         var runID: RunID?
         var secret: [UInt8] = []
         do throws(WireError) {
-            while let field = try reader.next() {
+            while !mayContinue || secret.isEmpty, let field = try reader.next() {
                 switch field {
                 case 1: workflowID = try reader.string()
                 case 2: runID = RunID(bytes: try reader.bytes())
@@ -79,18 +84,37 @@ extension AwakeableToken {
     }
 
     /// Returns JSON in which the tokens of a run are those of its fork, or nil if it has none.
-    static func readdressing(_ json: [UInt8], from source: RunID, to fork: RunAddress, in group: GroupID) -> [UInt8]? {
+    static func readdressing(_ json: [UInt8], from source: RunAddress, to fork: RunAddress, in group: GroupID)
+        -> [UInt8]?
+    {
+        // All tokens of a run begin with its address. Base64 encodes three bytes at a time.
+        var address = ProtobufWriter()
+        address.write(source)
+        let common = Array(address.bytes.dropLast(address.bytes.count % 3))
+        let head = Array((prefix + Base64URL.encode(common)).utf8)
         var (result, copied) = ([UInt8](), 0)
         for range in candidates(in: json) {
-            guard var token = AwakeableToken(String(decoding: json[range], as: UTF8.self)), token.run.runID == source
-            else { continue }
-            (token.run, token.group) = (fork, group)
-            result += json[copied..<range.lowerBound] + token.text.utf8
-            copied = range.upperBound
+            let starts = range.filter { json[$0..<range.upperBound].starts(with: head) }
+            for (start, end) in zip(starts, starts.dropFirst() + [range.upperBound]) {
+                guard var token = AwakeableToken(startOf: json[start..<end]), token.run.runID == source.runID
+                else { continue }
+                result += json[copied..<start]
+                copied = start + token.text.utf8.count
+                (token.run, token.group) = (fork, group)
+                result += token.text.utf8
+            }
         }
-        // Another length would break the framing of a binary encoding.
-        guard copied > 0, (try? JSONText(parsing: json)) != nil else { return nil }
-        return result + json[copied...]
+        return copied > 0 ? result + json[copied...] : nil
+    }
+
+    /// Reads a token that further characters of its alphabet may follow.
+    private init?(startOf text: ArraySlice<UInt8>) {
+        let digits = String(decoding: text.dropFirst(Self.prefix.utf8.count), as: UTF8.self)
+        // Only whole groups of four characters always decode.
+        guard let bytes = Base64URL.decode(digits + String(repeating: "A", count: -digits.utf8.count & 3)),
+            let token = AwakeableToken(bytes, mayContinue: true), text.starts(with: token.text.utf8)
+        else { return nil }
+        self = token
     }
 
     private static func candidates(in bytes: [UInt8]) -> [Range<Int>] {
