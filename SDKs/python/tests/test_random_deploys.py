@@ -29,12 +29,11 @@ def batches() -> list[range]:
     return [seeds[start : start + SEEDS_PER_NODE] for start in range(0, len(seeds), SEEDS_PER_NODE)]
 
 
-def deploy(seeds: range, directory: Path, version: int, kill_after: float | None = None) -> None:
+def deploy(seeds: range, directory: Path, version: int, task: str, kill_after: float | None = None) -> None:
     """Runs a node until it has added so many bytes to the ledger, or else until its runs have settled."""
     path = os.pathsep.join([ENVIRONMENT["PYTHONPATH"], str(Path(__file__).parent)])
     # A rollback also restores the order of sets, which a paused strict run needs.
     environment = ENVIRONMENT | {"PYTHONPATH": path, "PYTHONHASHSEED": str(version + 1)}
-    task = "settle" if kill_after is None else "work"
     command = [sys.executable, "-m", "deploys.node", str(version), task, *map(str, seeds)]
     ledger, log = Ledger(directory).path, directory / "log"
     start, deadline = ledger.stat().st_size, time.monotonic() + 240
@@ -55,10 +54,12 @@ def test_under_kills_and_deploys_a_run_continues_correctly_or_pauses(seeds: rang
     for version in (0, 0, 1, 0, 1):
         # Some kills come while the node still replays.
         share = chance.choice([chance.uniform(0.05, 0.3), *[chance.uniform(0.7, 1.3)] * 3])
-        deploy(seeds, tmp_path, version, kill_after=share * BYTES_PER_SEED * len(seeds))
+        deploy(seeds, tmp_path, version, "work", kill_after=share * BYTES_PER_SEED * len(seeds))
     # A paused run needs the version under which it last made progress.
     for version in (0, 1):
-        deploy(seeds, tmp_path, version)
+        deploy(seeds, tmp_path, version, "settle")
+    # If a moved block has timed out under version 0, that version continues once the other has made the earlier calls.
+    deploy(seeds, tmp_path, 0, "unblock")
     found = list(violations(ledger.read(), tally))
     print(f"seeds {seeds[0]}-{seeds[-1]}: {dict(sorted(tally.items()))}")
     if found:

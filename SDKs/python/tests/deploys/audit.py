@@ -1,5 +1,7 @@
 """Checks a ledger against docs/guarantees.md, "Changes to the code"."""
 
+import itertools
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Any
@@ -8,10 +10,22 @@ from .ledger import MISUSED_RECORD, Event
 from .programs import Line, Program, walk
 
 CLOCK_ERROR = 0.002
+#: A moved block times out at its added step under one version, and comes too late for its timer under the other.
+TIMED_OUT = re.compile(r"cancel(s|led) step \S+, which (it|this code) has added")
+TOO_LATE = re.compile(r"the recorded sleep timeout#\d+ came earlier in the run")
 
 
 class Violation(Exception):
     """A run has broken a guarantee."""
+
+
+def is_stuck_at_moved_block(program: Program, reasons: list[str]) -> bool:
+    """Whether a run's last two pauses show that a moved timeout has expired. Each version may then pause the run."""
+    if program.edit != "reorder" or program.is_strict:
+        return False
+    is_moved = any(old.kind == "race" and old.id != new.id for old, new in zip(*program.versions, strict=True))
+    latest = [reason for reason, _ in itertools.groupby(reasons)][-2:]
+    return is_moved and all(any(map(pause.search, latest)) for pause in (TIMED_OUT, TOO_LATE))
 
 
 class Round:

@@ -29,6 +29,10 @@ class Ledger:
     def read(self) -> list[Event]:
         return [json.loads(line) for line in self.path.read_bytes().split(b"\n")[:-1]]
 
+    def pauses(self, run: str) -> list[str]:
+        """Returns the reasons of a run's pauses, in order."""
+        return [each["reason"] for each in self.read() if each["event"] == "paused" and each["run"] == run]
+
     def unhandled(self) -> set[str]:
         """Returns the acknowledged signals-with-start that no step has handled yet."""
         events = self.read()

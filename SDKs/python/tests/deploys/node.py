@@ -1,8 +1,9 @@
 """A node with one version of many programs, and the clients that keep it busy.
 
-Usage: python -m deploys.node VERSION (work | settle) SEED...
+Usage: python -m deploys.node VERSION (work | settle | unblock) SEED...
 
 With "work", it starts runs until it is killed. With "settle", it exits when each run has finished or is paused.
+With "unblock", it settles only the runs that are stuck at a moved timeout.
 """
 
 import asyncio
@@ -17,6 +18,7 @@ from typing import Any
 import flotilla
 
 from . import workflows
+from .audit import is_stuck_at_moved_block
 from .ledger import MISUSED_RECORD
 from .programs import Program
 from .workflows import ledger
@@ -83,6 +85,9 @@ async def main(version: int, task: str, programs: dict[str, Program]) -> None:
     definitions += [workflows.child, workflows.batch, workflows.collector]
     async with flotilla.Node(definitions, data="data", exclusive=True, log_level="error") as node:
         listed = [each async for each in node.list_runs() if each["type"] in programs and each["status"] != "continued"]
+        if task == "unblock":
+            paused = (each for each in listed if each["status"] == "paused")
+            listed = [run for run in paused if is_stuck_at_moved_block(programs[run["type"]], ledger.pauses(run["id"]))]
         async with asyncio.TaskGroup() as group:
             for each in listed:
                 if each["status"] not in ("completed", "failed", "cancelled"):
