@@ -40,7 +40,8 @@ import Testing
 
     @Test("encrypted tokens lead to the fork, and stay encrypted")
     func encrypted() async throws {
-        try await Semantics.play(Self.publishing, configure: { $0.codec = Self.coding("a") }) { simulation in
+        let configure: @Sendable (inout NodeConfiguration) -> Void = { $0.codec = Self.coding("a") }
+        try await Semantics.play(Self.publishing, configure: configure) { simulation in
             let node = try simulation.node(1)
             _ = try await node.fork("run", from: "sent", id: "the fork")
             let tokens = [try await Self.link(of: "run", simulation), try await Self.link(of: "the fork", simulation)]
