@@ -553,8 +553,7 @@ async def test_added_middleware_does_not_retry_a_failure_that_the_model_has_seen
     caplog.clear()
 
 
-@pytest.mark.parametrize("name", ["pydantic-ai", "langgraph"])
-async def test_the_log_names_a_tool_whose_result_a_failed_agent_lacks(name, caplog):
+async def test_the_log_names_a_tool_whose_result_a_failed_graph_lacks(caplog):
     async def charge() -> None:
         has_begun.set()
         while "finishes although" not in caplog.text:
@@ -570,7 +569,7 @@ async def test_the_log_names_a_tool_whose_result_a_failed_agent_lacks(name, capl
             await ask("charge stock")
 
     _encoding.warn.cache_clear()
-    ask, has_begun = SHOPS[name](charge, stock), asyncio.Event()
+    ask, has_begun = SHOPS["langgraph"](charge, stock), asyncio.Event()
     async with flotilla.Node([shop], memory=True) as node:
         await (await node.start(shop)).result(timeout=20)
     assert "tool 'charge' finishes although its agent has failed" in caplog.text

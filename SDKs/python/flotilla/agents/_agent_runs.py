@@ -56,7 +56,7 @@ class _Effect:
 
 
 class _Tool:
-    def __init__(self, name: str, key: object, body: Callable[[], Awaitable[Any]]) -> None:
+    def __init__(self, name: str, key: object, body: Callable[[], Awaitable[Any]], is_inline: bool) -> None:
         async def run() -> Any:
             _enclosing_tools.set((*_enclosing_tools.get(), self))
             # What a tool appends to a transcript is not among its agent's messages.
@@ -65,7 +65,7 @@ class _Tool:
                 return await body()
 
         self.name, self.key, self.task = name, key, required("a tool").create_task(run())
-        self.origin = origin.get()
+        self.origin, self.is_inline, self.caller = origin.get(), is_inline, asyncio.current_task()
         self.is_abandoned = self.is_in_doubt = self.is_interrupted = False
 
     def steps(self) -> dict[Call, Invocation]:
@@ -153,7 +153,7 @@ class AgentRun:
             raise self._root._error
 
     async def _end(self, problem: BaseException | None) -> None:
-        has_timed_out = any(_failures.is_expiry(each) or type(each).__name__ in _TIMEOUTS for each in causes(problem))
+        has_timed_out = _is_timeout(problem)
         if problem is None or has_timed_out:
             self._interrupt_abandoned()
         self._is_ending = True
@@ -214,6 +214,10 @@ class AgentRun:
 def _may_stream_agent(generator: Any) -> bool:
     """An agent would continue in its own tasks if the loop kept such a generator after its reader has left."""
     return bool(generator.ag_running) or "/langchain_core/" in generator.ag_code.co_filename
+
+
+def _is_timeout(problem: BaseException | None) -> bool:
+    return any(_failures.is_expiry(each) or type(each).__name__ in _TIMEOUTS for each in causes(problem))
 
 
 def _class_names(value: object) -> list[str]:
@@ -280,6 +284,13 @@ def proceed() -> None:
         raise asyncio.CancelledError
 
 
+def finishing_callers(problem: BaseException | None) -> list[object]:
+    """Returns the tasks that wait for the step of a tool which finishes in spite of the agent's error."""
+    if (run := _current.get()) is None or not isinstance(problem, Exception) or _is_timeout(problem):
+        return []
+    return [tool.caller for tool in run._tools if not tool.is_inline and not tool.is_abandoned and tool.steps()]
+
+
 def start_over(wrapper: object) -> None:
     """Precedes another attempt of a retry or a fallback."""
     if (run := _current.get()) is not None and run.wrapper is wrapper:
@@ -310,12 +321,12 @@ def unrepeated(name: str, arguments: str) -> Iterator[None]:
         raise
 
 
-async def run_tool(name: str, arguments: str, body: Callable[[], Awaitable[Any]]) -> Any:
+async def run_tool(name: str, arguments: str, body: Callable[[], Awaitable[Any]], is_inline: bool) -> Any:
     """Runs a tool in a task that belongs to the agent's run."""
     proceed()
     if (run := _current.get()) is None or run._is_over:
         return await body()
-    run._tools.append(tool := _Tool(name, (name, arguments), body))
+    run._tools.append(tool := _Tool(name, (name, arguments), body, is_inline))
     if (started := started_tools.get()) is not None:
         started.append(tool.task)
     try:

@@ -342,4 +342,4 @@ async def call_tool(
                 await events.emit(ToolResult(call.call_id, call.name, type(problem).__name__, True))
             raise
 
-    return await run_tool(call.name, identity[1], run)
+    return await run_tool(call.name, identity[1], run, options.inline)

@@ -1,14 +1,16 @@
 """Records the model requests and tool calls that pydantic-ai hands to a durable engine."""
 
+import asyncio
 import base64
 import dataclasses
 import functools
 import re
+import sys
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from typing import Any
 
-from pydantic_ai import RunContext, messages
+from pydantic_ai import RunContext, _tool_execution, _utils, messages
 from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import AbstractAgent
 from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError
@@ -18,7 +20,7 @@ from .._attempts import current_step
 from .._execution import in_workflow
 from .._steps import Step
 from ..errors import StepFailed, StepTimedOut, Unencodable
-from ._agent_runs import current_agent, enclosing_origin, interrupted
+from ._agent_runs import current_agent, enclosing_origin, finishing_callers, interrupted
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
@@ -220,6 +222,19 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         return current_step().attempt
 
 
+async def _drain(*tasks: asyncio.Task[Any], msg: object = None) -> None:
+    """After a call's error: awaits the calls whose tools finish anyway, so that the messages get their results."""
+    finishing = finishing_callers(sys.exception()) if in_workflow() else []
+    kept = [each for each in tasks if each in finishing]
+    try:
+        await _utils.cancel_and_drain(*(each for each in tasks if each not in kept), msg=msg)
+        if kept:
+            await asyncio.wait(kept)
+    finally:
+        if kept:
+            await _utils.cancel_and_drain(*kept)
+
+
 def _tools_of(agent: object, gets_deps: bool) -> list[object]:
     leaves: list[object] = []
     for toolset in agent.toolsets if gets_deps and isinstance(agent, AbstractAgent) else ():
@@ -234,5 +249,6 @@ def install(options_of: OptionsOf) -> None:
         return await _call_inline(options_of, self, name, tool_args, ctx, tool)
 
     tool_finders.append(_tools_of)
+    vars(_tool_execution)["cancel_and_drain"] = _drain
     FunctionToolset.call_tool = call_tool  # type: ignore[method-assign]
     DynamicToolset.get_tools = _list_noted  # type: ignore[method-assign]
