@@ -6,6 +6,7 @@ import types
 from datetime import date
 from typing import Any
 
+import httpx
 import pydantic
 import pytest
 from pydantic import BaseModel, SecretStr
@@ -210,6 +211,20 @@ def test_a_validation_error_does_not_record_the_object_that_lacks_a_field() -> N
     with pytest.raises(pydantic.ValidationError) as caught:
         pydantic.create_model("Login", user=str, password=pydantic.SecretStr)(password="hunter2")
     assert "hunter2" not in str(_errors.CallFailed(caught.value, {}, "").raised)
+
+
+def test_a_restored_http_error_has_the_body_of_its_response() -> None:
+    with pytest.raises(httpx.HTTPStatusError) as caught:
+        httpx.Response(409, json={"code": "locked"}, request=httpx.Request("GET", "http://shop")).raise_for_status()
+    response = _errors.restore(_errors.CallFailed(caught.value, {}, "").raised).response
+    assert (response.status_code, response.text, response.json()) == (409, '{"code":"locked"}', {"code": "locked"})
+
+
+def test_a_large_group_keeps_a_member_of_each_class_and_counts_the_omitted_ones() -> None:
+    group = ExceptionGroup("failed", [*map(ValueError, range(12)), KeyError("last")])
+    restored = _errors.restore(_errors.CallFailed(group, {}, "").raised)
+    assert [each.args[0] for each in restored.exceptions] == [*range(9), "last"]
+    assert restored.message == "failed (3 more errors are left out)"
 
 
 class Refused(Exception):

@@ -81,7 +81,7 @@ def _describe_invalid(problem: ValidationError) -> dict[str, Any]:
     return {"title": problem.title, "invalid": invalid, "hidesInput": hides_input}
 
 
-def _describe(problem: Exception) -> dict[str, Any]:
+def _describe(problem: Exception, body_max: int = _MEMBER_MAX) -> dict[str, Any]:
     if isinstance(problem, ValidationError):
         return _describe_invalid(problem)
     described = {
@@ -93,6 +93,10 @@ def _describe(problem: Exception) -> dict[str, Any]:
     # Retry policies and handlers read the status of an HTTP client's error.
     if isinstance(status := getattr(vars(problem).get("response"), "status_code", None), int):
         described["status"] = int(status)
+        # A streamed response has no text until it is read.
+        with contextlib.suppress(Exception):
+            if isinstance(body := vars(problem)["response"].text, str):
+                described["body"] = well_formed(_cut(body, body_max))
     if isinstance(problem, OSError):
         members = {name: getattr(problem, name) for name in ("errno", "strerror", "filename", "filename2")}
         described["slots"] = {
@@ -101,8 +105,17 @@ def _describe(problem: Exception) -> dict[str, Any]:
             if item is not None
         }
     if isinstance(problem, ExceptionGroup):
-        described |= {"args": [problem.message], "members": [*map(_describe, problem.exceptions[:_GROUP_MAX])]}
+        described |= _describe_members(problem)
     return described
+
+
+def _describe_members(group: ExceptionGroup[Exception]) -> dict[str, Any]:
+    """Prefers the first member of each class, because `except*` matches on those."""
+    firsts = {type(each): place for place, each in reversed([*enumerate(group.exceptions)])}
+    places = sorted(range(len(group.exceptions)), key=lambda place: place not in firsts.values())
+    omitted = f" ({len(places) - _GROUP_MAX} more errors are left out)" if len(places) > _GROUP_MAX else ""
+    members = [_describe(group.exceptions[place], _MEMBER_MAX // _GROUP_MAX) for place in sorted(places[:_GROUP_MAX])]
+    return {"args": [group.message + omitted], "members": members}
 
 
 @functools.cache
@@ -116,7 +129,9 @@ def _built(kind: type[Exception], args: list[Any], described: dict[str, Any]) ->
     problem.args = tuple(args)
     vars(problem).update(described["attributes"])
     if "status" in described:
-        vars(problem)["response"] = SimpleNamespace(status_code=described["status"], headers={})
+        vars(problem)["response"] = response = SimpleNamespace(status_code=described["status"], headers={})
+        if (body := described.get("body")) is not None:
+            response.text, response.json = body, functools.partial(json.loads, body)
     for slot, item in described.get("slots", {}).items():
         setattr(problem, slot, item)
     return problem
