@@ -1,5 +1,7 @@
 """The dashboard's page of a run, in a browser."""
 
+import contextlib
+import json
 from collections.abc import Iterator
 
 import pytest
@@ -8,6 +10,7 @@ from dashboard import shown_runs as runs
 from dashboard.browser import CHROMIUM, Browser, elements
 from dashboard.source_proxy import source_proxy
 from flotilla import BlockingNode
+from flotilla.agents import answer
 from support import eventually
 
 pytestmark = pytest.mark.skipif(not CHROMIUM, reason="Chromium is not installed")
@@ -53,6 +56,27 @@ def confirm(page: Browser, verb: str) -> None:
     page.wait("document.querySelector('.answer[data-kind=done]')")
     page.click("Close")
     page.wait("!document.querySelector('dialog')")
+
+
+def press(page: Browser, verb: str, order: str) -> None:
+    """Clicks a button of the approval that shows an order."""
+    page.sees(order, ".approval pre")
+    place = page.evaluate(f"{elements('.approval')}.find((each) => each.innerText.includes('{order}')).dataset.key")
+    page.click(verb, f"[data-key='{place}'] button")
+    page.sees(order, "dialog pre")
+
+
+@contextlib.contextmanager
+def responses(page: Browser, change: str) -> Iterator[None]:
+    """Passes each response through a JavaScript function of its address and itself."""
+    page.evaluate(f"""{{
+        const real = (window.realFetch = fetch);
+        fetch = async (address, options) => ({change})(address, await real(address, options));
+    }}""")
+    try:
+        yield
+    finally:
+        page.evaluate("void (fetch = realFetch)")
 
 
 def test_a_step_has_its_attempts_and_emits_and_fetches_them_when_it_is_opened(
@@ -169,10 +193,143 @@ def test_an_approval_is_shown_as_one_wait(node: BlockingNode, page: Browser) -> 
     run = node.start(runs.review, id="review")
     eventually(lambda: ["second" in each["name"] for each in run.describe()["waits"]] in ([True, False], [False, True]))
     visit(page, "review")
-    page.sees("approval:second", ".waits")
+    page.sees("The call has no arguments.", ".waits")
     page.sees("approval:first", ".name")
-    assert len(page.texts(".waits li")) == 1
+    assert page.texts(".waits h2") == ["Waiting for approval of second"]
     assert not [name for name in page.texts(".name") if "flotilla." in name]
+
+
+def test_parallel_approvals_are_each_answered_by_their_own_buttons(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.refunds, [{"order": order} for order in ("A1", "B2", "C3")], id="refunds")
+    visit(page, "refunds")
+    page.wait(f"{elements('.approval pre')}.length === 3")
+    assert page.texts(".waits h2") == ["Waiting for approval of refund"] * 3
+    press(page, "Approve", "B2")
+    confirm(page, "Approve")
+    page.wait(f"{elements('.approval')}.length === 2")
+    press(page, "Deny", "C3")
+    page.call("Input.insertText", text='too "late"')
+    confirm(page, "Deny")
+    press(page, "Deny", "A1")
+    confirm(page, "Deny")
+    assert run.result(timeout=30) == [(False, "The tool call was denied."), (True, ""), (False, 'too "late"')]
+    page.sees("completed", ".title")
+    assert not page.texts(".approval")
+
+
+def test_the_arguments_of_an_approval_are_shown_exactly_and_as_text(node: BlockingNode, page: Browser) -> None:
+    arguments = {"cents": 2**63 + 1, "note": runs.MARKUP * 5000, "to": "ann\u202e\u200b\x85\n\U000e0041"}
+    node.start(runs.refunds.bind([arguments], f"a:{runs.MARKUP}\u202e"), id="exact")
+    visit(page, "exact")
+    page.click("Approve")
+    shown = page.texts(".approval pre, dialog pre")
+    assert [json.loads(each) for each in shown] == [arguments] * 2
+    assert shown[0].isascii()
+    assert page.texts("dialog h2") == [f"Approve a:{runs.MARKUP}\\u202e"]
+    assert not page.texts("main img, main u, dialog img, dialog u")
+    page.resize(360)
+    assert page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth")
+    page.click("Close")
+
+
+def test_a_call_cannot_be_approved_until_its_arguments_are_loaded(node: BlockingNode, page: Browser) -> None:
+    node.start(runs.refunds, ["A1"], id="unloaded")
+    failing = "(address, response) => address.includes('/checkpoints/') ? new Response('', { status: 503 }) : response"
+    with responses(page, failing):
+        visit(page, "unloaded")
+        page.sees("The arguments cannot be shown: 503", ".approval")
+        assert page.texts(".approval button") == ["Deny"]
+    page.sees("A1", ".approval pre")
+    assert page.texts(".approval button") == ["Approve", "Deny"]
+
+
+def test_a_viewer_whose_tokens_are_masked_cannot_answer(node: BlockingNode, page: Browser) -> None:
+    node.start(runs.refunds, ["A1"], id="masked")
+    masking = "async (_, got) => new Response((await got.text()).replace(/awk_[\\w-]+/g, 'awk_****'), got)"
+    with responses(page, masking):
+        visit(page, "masked")
+        page.sees("A1", ".approval pre")
+        assert not page.texts(".approval button")
+
+
+def test_a_dialog_keeps_its_reason_and_refuses_to_answer_a_withdrawn_request(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.withdrawal, id="withdrawn")
+    visit(page, "withdrawn")
+    press(page, "Deny", "A1")
+    page.call("Input.insertText", text="not now")
+    run.signal(runs.more, 1)
+    page.sees("signal 'approval'", ".waits")
+    page.wait("!document.querySelector('.approval')")
+    assert len(page.texts(".waits li")) == 1
+    assert page.evaluate("document.querySelector('dialog[open] [name=reason]').value") == "not now"
+    page.click("Deny", "dialog button")
+    page.sees("was withdrawn", ".answer[data-kind=refused]")
+    page.click("Close")
+
+
+def test_a_request_that_is_answered_during_a_pause_takes_no_other_answer(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.refunds, ["A1"], id="answered")
+    visit(page, "answered")
+    press(page, "Approve", "A1")
+    eventually(lambda: len(run.describe()["waits"]) == 2)
+    run.pause()
+    page.sees("Paused", ".waits")
+    (key,) = page.evaluate(f"{elements('.approval')}.map((each) => each.dataset.key)")
+    answer(run, key.removeprefix("approval:"), False)
+    page.wait("!document.querySelector('.approval')")
+    page.click("Approve", "dialog button")
+    # The browser logs the status 409, at which `sees` would fail.
+    eventually(lambda: "already answered" in page.texts(".answer")[0] and page.complaints)
+    assert ["409" in each["entry"]["text"] for each in page.complaints] == [True]
+    page.complaints.clear()
+    page.click("Close")
+
+
+def test_a_request_that_expires_during_a_pause_has_no_buttons(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.refunds.bind(["A1"], timeout=3600), id="expired")
+    visit(page, "expired")
+    page.sees("expires in", ".approval")
+    run.pause()
+    page.sees("Paused", ".waits")
+    assert page.texts(".approval")
+    page.evaluate("{ const now = (window.realNow = Date.now); Date.now = () => now() + 3_600_000 }")
+    try:
+        page.wait("!document.querySelector('.approval')")
+    finally:
+        page.evaluate("void (Date.now = realNow)")
+
+
+@pytest.mark.parametrize("verb", ["cancel", "terminate"])
+def test_a_closed_run_has_no_approvals(node: BlockingNode, page: Browser, verb: str) -> None:
+    run = node.start(runs.refunds, ["A1"], id=verb)
+    visit(page, verb)
+    page.sees("A1", ".approval pre")
+    getattr(run, verb)()
+    page.sees("Duration", ".facts")
+    assert not page.texts(".approval")
+
+
+def test_a_request_of_a_handler_is_approved(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.handled_refund, id="handled")
+    update = run.start_update(runs.limit, 4100)
+    visit(page, "handled")
+    press(page, "Approve", "4100")
+    confirm(page, "Approve")
+    assert update.result(timeout=30) == 4100
+
+
+def test_a_request_among_20000_events_is_fetched_once(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.long_talk, id="long")
+    eventually(lambda: any(each["name"] == "more" for each in run.describe()["waits"]))
+    visit(page, "long")
+    page.sees("A1", ".approval pre")
+    run.signal(runs.more, 1)
+    page.sees("echo", ".name")
+    assert len([path for path in requests if "/checkpoints/" in path or "/stream" in path]) == 1
+    requests.clear()
+    run.signal(runs.more, 2)
+    page.sees("echo #1", ".name")
+    assert all("after=" in path for path in requests if path != "/v1/workflows/long")
 
 
 def test_a_difference_is_accepted_only_after_a_confirmation(node: BlockingNode, page: Browser) -> None:

@@ -103,4 +103,44 @@ async def review() -> None:
     await flotilla.agents.approval("second")
 
 
+@flotilla.workflow
+async def refunds(calls: list[object], tool: str = "refund", timeout: float | None = None) -> list[tuple[bool, str]]:
+    answers = await asyncio.gather(*(flotilla.agents.approval(tool, each, timeout=timeout) for each in calls))
+    return [(answer.approved, answer.reason) for answer in answers]
+
+
+@flotilla.workflow
+async def withdrawal() -> None:
+    request = asyncio.create_task(flotilla.agents.approval("refund", {"order": "A1"}))
+    await more.receive()
+    request.cancel()
+    await approval.receive()
+
+
+@flotilla.workflow
+async def handled_refund() -> None:
+    @limit.handle
+    async def set_limit(cents: int) -> int:
+        return cents if await flotilla.agents.approval("raise_limit", cents) else 0
+
+    await approval.receive()
+
+
+@flotilla.step
+async def ramble(count: int) -> None:
+    for _ in range(count // 500):
+        await asyncio.gather(*(flotilla.agents.events.emit(flotilla.agents.Text("word ")) for _ in range(500)))
+
+
+@flotilla.workflow
+async def long_talk() -> None:
+    await ramble(10_000)
+    request = asyncio.create_task(flotilla.agents.approval("refund", {"order": "A1"}))
+    await ramble(10_000)
+    async for count in more:
+        await echo(count)
+    await request
+
+
 WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown, chat, review]
+WORKFLOWS += [refunds, withdrawal, handled_refund, long_talk]

@@ -23,6 +23,9 @@ static const struct cdashboard_file files[] = {
     {"api.js", (const char[]){
 #embed "web/api.js" suffix(, 0)
     }},
+    {"approvals.js", (const char[]){
+#embed "web/approvals.js" suffix(, 0)
+    }},
     {"bulk.js", (const char[]){
 #embed "web/bulk.js" suffix(, 0)
     }},

@@ -22,7 +22,7 @@ export function actions(run) {
 }
 
 /// A dialog can stay open while its run continues as new, or while another run takes the ID.
-async function current(run) {
+export async function current(run) {
   const now = await get(path("workflows", run.id));
   if (now.run !== run.run) throw new Error(`Another run has taken the ID ${run.id}.`);
   return now;

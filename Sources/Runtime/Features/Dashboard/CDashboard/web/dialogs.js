@@ -2,11 +2,12 @@
 
 import { h } from "./dom.js";
 
+/// - shows: an element between `says` and the fields.
 /// - fields: {name, label, value, kind, options, hint, required}; of kind "json", "choice", "secret", or text. Those of kind "json"
 ///   are handed on as they were typed, once they are JSON.
 /// - run: is given the values by name; what it returns is said, and what it throws.
 /// - Returns: when the dialog is closed: whether `run` succeeded.
-export function offer({ title, says, fields = [], verb, run, staysOpen = true }) {
+export function offer({ title, says, shows, fields = [], verb, run, staysOpen = true }) {
   const answer = h("p.answer", { role: "status" });
   const button = h("button.main", { type: "submit" }, verb);
   const close = h("button", { type: "button", onclick: () => dialog.close() }, "Close");
@@ -36,7 +37,7 @@ export function offer({ title, says, fields = [], verb, run, staysOpen = true })
   }
 
   const form = h("form", { method: "dialog", onsubmit: submit },
-    h("h2", { id: "dialog-title" }, title), says && h("p", null, says),
+    h("h2", { id: "dialog-title" }, title), says && h("p", null, says), shows,
     fields.map(control), answer, h("div.buttons", null, button, close));
   const dialog = h("dialog", { "aria-labelledby": "dialog-title" }, form);
   document.body.append(dialog);

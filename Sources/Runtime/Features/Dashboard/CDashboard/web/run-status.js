@@ -1,6 +1,7 @@
 // Why a run has failed, is paused or waits, and what can be done about that.
 
 import { acceptButton, controlButton, forkFrom } from "./actions.js";
+import { approvalOf, approvals } from "./approvals.js";
 import { h } from "./dom.js";
 import { button, capital, failureText, localized, moment, runLink, runTime, text } from "./parts.js";
 import { ownWaits } from "./rows.js";
@@ -10,7 +11,7 @@ const waitsMax = 10;
 
 export function status(view) {
   const { run } = view.history;
-  return h("div", { "data-key": "status" }, run.failure && failed(run, view), run.status === "paused" && paused(run), waits(run));
+  return h("div", { "data-key": "status" }, run.failure && failed(run, view), run.status === "paused" && paused(run), approvals(view), waits(run));
 }
 
 function failed(run, view) {
@@ -45,7 +46,7 @@ function waits(run) {
   if (run.cancelRequestedAt && !run.finishedAt) reasons.push(["Cancellation requested ", moment(run.cancelRequestedAt), run.reason && `: ${run.reason}`]);
   if (run.queue?.reason) reasons.push([run.queue.name && `queue ${run.queue.name}: `, localized(run.queue.reason)]);
   for (const wait of ownWaits(run)) {
-    if (wait.reason === "paused") continue;
+    if (wait.reason === "paused" || approvalOf(run, wait)) continue;
     const isChild = wait.reason === "child" || wait.reason === "delivery";
     reasons.push([
       localized(wait.description), isChild && [" ", runLink(wait.name, "Open")],
