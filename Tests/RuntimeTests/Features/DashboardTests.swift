@@ -22,13 +22,14 @@ struct DashboardTests {
         return await HTTPAPI(node: FakeNode(), access: access).respond(to: request)
     }
 
-    @Test("the program holds every file of the folder, and they are small together")
+    @Test("the program holds every file of the folder without its comments, and they are small together")
     func files() throws {
         let names = try FileManager.default.contentsOfDirectory(atPath: Self.folder.path)
         #expect(Set(names) == Set(DashboardRoutes.files.keys), "a file has its place in Dashboard/CDashboard/files.c")
         for name in names {
-            let bytes = [UInt8](try Data(contentsOf: Self.folder.appendingPathComponent(name)))
-            #expect(DashboardRoutes.files[name] == bytes, "\(name)")
+            let source = try String(contentsOf: Self.folder.appendingPathComponent(name), encoding: .utf8)
+            let served = name.hasSuffix(".js") ? source.replacing(/(?m)^ *\/\/.*$/, with: "") : source
+            #expect(DashboardRoutes.files[name] == Array(served.utf8), "\(name)")
         }
         #expect(DashboardRoutes.files.values.map(\.count).reduce(0, +) < Self.sizeMax)
     }

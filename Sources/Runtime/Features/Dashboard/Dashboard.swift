@@ -42,11 +42,19 @@ package enum DashboardRoutes {
         // What is pointed at are the program's constants.
         var next = cdashboard_files()!
         while let name = next.pointee.name, let text = next.pointee.text {
-            files[String(cString: name)] = Array(String(cString: text).utf8)
+            let (name, text) = (String(cString: name), String(cString: text))
+            files[name] = Array((name.hasSuffix(".js") ? withoutComments(text) : text).utf8)
             next += 1
         }
         return files
     }()
+
+    /// Empties the lines that hold only a comment. A stack trace then still has the source's line numbers.
+    private static func withoutComments(_ script: String) -> String {
+        script.split(separator: "\n", omittingEmptySubsequences: false)
+            .map { $0.drop { $0 == " " }.hasPrefix("//") ? "" : $0 }
+            .joined(separator: "\n")
+    }
 
     fileprivate static func answer(_ request: HTTPRequest, _ name: String) throws -> HTTPResponse {
         guard let bytes = files[name] else { throw Problem.notFound("the dashboard has no file '\(name)'") }
