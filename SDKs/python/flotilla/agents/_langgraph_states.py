@@ -1,36 +1,97 @@
-"""Keeps a tool's step from changing the graph's state in place, because a replay does not run the tool."""
+"""Handles the changes that a tool's step makes to the graph's state in place, because a replay does not run the tool.
 
+Each attempt gets a copy. A change that the tool's `Command` carries is merged into the graph's own object, which
+parallel calls share in LangGraph. Any other change is refused.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
 from typing import Any
 
 from langchain_core.messages import BaseMessage
+from langgraph.store.base import BaseStore
 from langgraph.types import Command
 
+from .._encoding import warn
+from .._equal_values import SCALARS
+from .._execution import required
 from ..errors import WrongState
-from ._aliases import copied, parts_of
+from ._agent_runs import noting
+from ._aliases import Aliases, attributes_of, containers_of, copied, fill, parts_of
 from ._context import encoded_members, public_members
+from ._merges import Merge
+from ._outlines import is_opaque, outline
+from ._replay import local
+
+
+class GivenState:
+    """The injected arguments of one call, such as the state or a member of it, as they were at its start."""
+
+    def __init__(self, given: dict[str, Any]) -> None:
+        self.bases = {name: _copy(item) for name, item in given.items()}
+        self._members = _members(given)
+        self._aliases = {path: Aliases({path: item}) for path, item in self._members.items()}
+        self._end: asyncio.Future[None] = required("a tool").create_future()
+        self._earlier: list[asyncio.Future[None]] = []
+
+    @contextlib.contextmanager
+    def in_use(self) -> Iterator[None]:
+        """Encloses the call."""
+        calls, own = local("calls with state", list[GivenState]), set(map(id, self._members.values()))
+        self._earlier = [each._end for each in calls if not own.isdisjoint(map(id, each._members.values()))]
+        calls.append(self)
+        try:
+            yield
+        finally:
+            calls.remove(self)
+            self._end.set_result(None)
+
+    async def merge(self, tool: str, result: object, edits: list[Any], key: object, run: object) -> None:
+        """Repeats the recorded edits, and makes the result carry the graph's own objects.
+
+        `key` identifies the call across the runs of its node, and `run` is the current one.
+        """
+        # `ToolNode` copies each update at once, and the last call's may replace the others.
+        if self._earlier:
+            await asyncio.wait(self._earlier)
+        first, first_run = local(("edited state", key), lambda: (self, run))
+        first = self if first_run is run else first
+        bases, updates = _members(first.bases), _updates(result)
+        for path, place, name, moves in edits:
+            if path not in bases or (own := self._members.get(path)) is None:
+                continue
+            if first is self or first._members[path] is not own:
+                try:
+                    plan = Merge(self._aliases[path], moves).plan(path, bases[path], own, updates[place][name])
+                except WrongState:
+                    with noting():
+                        raise WrongState(
+                            f"tool '{tool}' and parallel code have both changed '{name}' of the state in place, and "
+                            "the changes cannot be merged; give the tool inline=True, or keep that in the context"
+                        ) from None
+                if (merged := plan()) is not own:
+                    fill(own, parts_of(merged) or {}, merged)
+            updates[place][name] = own
 
 
 class StateCopies:
-    """The copies of the state, or of its members, that one attempt gets."""
+    """The copies that one attempt gets."""
 
-    def __init__(self) -> None:
-        self._given: list[tuple[object, dict[str, bytes]]] = []
+    def __init__(self, given: GivenState) -> None:
+        self.copies = {name: _copy(item) for name, item in given.bases.items()}
+        self._before = {name: _content(item) for name, item in self.copies.items()}
+        self._unwatched, self._members = _unwatched(self.copies), _members(self.copies)
+        self._encoded = encoded_members(self._members)
+        self._aliases = {path: Aliases({path: self._members[path]}) for path in self._encoded}
 
-    def of(self, state: Any) -> Any:
-        """Returns a copy. It shares the messages, which are too many to copy for each call."""
-        lists = [each for each in (state, *(parts_of(state) or {}).values()) if _is_conversation(each)]
-        own = copied(state, {id(message): message for each in lists for message in each})
-        self._given.append((own, _content(own)))
-        return own
-
-    def check(self, tool: str, result: object) -> None:
-        """Refuses a change that the tool's result does not carry."""
-        commands = [each for each in (result if isinstance(result, list) else [result]) if isinstance(each, Command)]
-        updates = [item for each in commands for item in each._update_as_tuples()]
+    def check(self, tool: str, result: object) -> list[Any]:
+        """Refuses a change that the tool's result does not carry. Returns the edits for `GivenState.merge`."""
+        updates = [item for each in _commands(result) for item in each._update_as_tuples()]
         names = {name for name, _ in updates}
         carried = [_content(value) for _, value in updates]
-        for own, before in self._given:
-            after = _content(own)
+        for argument, before in self._before.items():
+            after = _content(self.copies[argument])
             changed = {name for name in before | after if before.get(name) != after.get(name)}
             # The tool may have got one member of the state, whose name is unknown here.
             if changed - names and not any(
@@ -38,20 +99,93 @@ class StateCopies:
                 for each in carried
             ):
                 raise WrongState(
-                    f"tool '{tool}' or parallel code has changed the state in place; return a Command with the update"
+                    f"tool '{tool}' or parallel code has changed the state in place; "
+                    "return a Command with the update, or give the tool inline=True"
                 )
+        # This is no error, because the object may be a service that outlives the run.
+        for path, data in _unwatched(self.copies).items():
+            if self._unwatched.get(path, data) != data:
+                warn(f"{path} has changed while tool '{tool}' ran, and a replay will lack that; give it inline=True")
+        return [*self._edits(result)]
+
+    def _edits(self, result: object) -> Iterator[list[Any]]:
+        after = encoded_members({path: self._members[path] for path in self._encoded}) if _updates(result) else {}
+        changed = {path: data for path, data in after.items() if data != self._encoded[path]}
+        for place, update in enumerate(_updates(result) if changed else ()):
+            for name, data in encoded_members({k: v for k, v in update.items() if not _is_conversation(v)}).items():
+                for path, own in ((each, self._members[each]) for each in changed):
+                    is_named = path.partition(".")[2] in ("", name)
+                    if is_named and changed[path] == data and type(update[name]) is type(own):
+                        yield [path, place, name, self._aliases[path].moves({path: own})[path]]
+                        break
+
+
+def _commands(result: object) -> list[Command[Any]]:
+    return [each for each in (result if isinstance(result, list) else [result]) if isinstance(each, Command)]
+
+
+def _updates(result: object) -> list[dict[str, Any]]:
+    return [each.update for each in _commands(result) if isinstance(each.update, dict)]
 
 
 def _is_conversation(value: object) -> bool:
     return isinstance(value, list) and bool(value) and isinstance(value[0], BaseMessage)
 
 
+def _conversations(state: object) -> list[Any]:
+    return [each for each in (state, *(parts_of(state) or {}).values()) if _is_conversation(each)]
+
+
+def _copy(state: object) -> Any:
+    """Shares the messages, which are too many to copy for each call."""
+    return copied(state, {id(message): message for each in _conversations(state) for message in each})
+
+
+def _members(given: dict[str, Any]) -> dict[str, Any]:
+    """Returns the containers that an update may carry, by their paths. An argument may be one member of the state."""
+    members = dict(given)
+    for name, item in given.items():
+        members |= {} if isinstance(item, list) else {f"{name}.{k}": v for k, v in (parts_of(item) or {}).items()}
+    return {
+        path: item
+        for path, item in members.items()
+        if parts_of(item) is not None and not isinstance(item, tuple) and not _conversations(item)
+    }
+
+
+def _parts(state: Any) -> dict[str, Any]:
+    return {"": state} if isinstance(state, list | set) or (parts := parts_of(state)) is None else parts
+
+
+def _objects_in(value: object) -> list[object]:
+    """Returns the objects of plain classes in a value, which its copies share."""
+    parts = [item for each in containers_of({"": value}) for item in (parts_of(each) or {}).values()]
+    return [each for each in (value, *parts) if type(each) not in SCALARS and is_opaque(each)]
+
+
 def _content(state: Any) -> dict[str, bytes]:
-    parts = {"": state} if isinstance(state, list | set) else parts_of(state) or {}
+    parts = {} if is_opaque(state) else _parts(state)
     content = encoded_members({name: _texts(item) if _is_conversation(item) else item for name, item in parts.items()})
     # An object without JSON is shared, and only its own data show a change.
-    shared = {name: public_members(item) for name, item in parts.items() if name not in content}
-    return content | {name: repr(encoded_members(members)).encode() for name, members in shared.items()}
+    for name, item in parts.items():
+        if name not in content:
+            members = [encoded_members(public_members(each)) for each in (item, *_objects_in(item))]
+            content[name] = repr([outline(item), members]).encode()
+    return content
+
+
+def _unwatched(given: dict[str, Any]) -> dict[str, str]:
+    """Returns the outlines of the attributes of shared objects that `_content` lacks."""
+    data: dict[str, str] = {}
+    for name, state in given.items():
+        # Another thread may change a shared object meanwhile.
+        with contextlib.suppress(RuntimeError):
+            for key, item in _parts(state).items():
+                for place, each in enumerate(() if _is_conversation(item) else _objects_in(item)):
+                    for attribute, value in () if isinstance(each, BaseStore) else attributes_of(each).items():
+                        owner = f"{type(each).__name__} number {place + 1}" if place else type(each).__name__
+                        data[f"{attribute} of the {owner} in '{key or name}'"] = outline(value)
+    return data
 
 
 def _texts(messages: Any) -> int:

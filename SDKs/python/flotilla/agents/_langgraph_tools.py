@@ -35,12 +35,13 @@ from ._calls import (
 from ._connections import guard_connections
 from ._context import encoded_members, own_context, unchangeable
 from ._events import ApprovalAnswer, ToolCall, without_iterators
+from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
 from ._langgraph_nodes import once
-from ._langgraph_repeats import RUNTIME, check_start, node_of, running_node
+from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
-from ._langgraph_states import StateCopies
+from ._langgraph_states import GivenState, StateCopies
 from ._langgraph_streams import is_hidden
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
 from ._replay import digest
@@ -166,9 +167,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         async def start(counting: Any) -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
             decision = "invalid" if arguments is None else "inline" if options.inline else "step"
-            denied = await denial(call, decision, use=access_of(source, context))
-            if denied is not None:
-                return _Denied(denied)
+            if (refusal := await denial(call, decision, use=access_of(source, context))) is not None:
+                return _Denied(refusal)
             if options.at_most_once:
                 check_start(counting, call.name, identity)
             draw = functools.partial(argument_defaults, call.name, arguments or {}, call.arguments)
@@ -185,6 +185,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                         closure,
                         injected,
                         is_blocking,
+                        state,
                     )
                 except ValidationError:
                     # The tool has not run, so a retry of its node may correct the arguments.
@@ -192,18 +193,32 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                         (started_tools.get() or []).clear()
                     raise
 
-        answer = await once(config, "approval", identity, lambda _: approve(call, timeout)) if needs_approval else None
-        if answer is None or answer.approved:
+        def denied(answer: ApprovalAnswer) -> ToolMessage:
+            if kwargs.get("tool_call_id") is None:
+                raise Rejected(answer.reason)
+            return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
+
+        async def result() -> Any:
             # Other injected data make another call, which must not take the place of an at-most-once one.
             key, detail = (digest(call), identity) if options.at_most_once else (identity, "")
             with keeping_changes(node, call.name, identity, source if options.inline else None, context):
                 outcome = await once(config, "tool", key, start, not options.at_most_once, detail, call.name)
-            answer = outcome.answer if isinstance(outcome, _Denied) else None
-        if answer is not None:
-            if kwargs.get("tool_call_id") is None:
-                raise Rejected(answer.reason)
-            return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
-        return outcome if options.inline else load(deepcopy(outcome))
+            if isinstance(outcome, _Denied):
+                return denied(outcome.answer)
+            if options.inline:
+                return outcome
+            loaded = load(deepcopy(outcome))
+            if edits := outcome.get("edits"):
+                await state.merge(call.name, loaded, edits, (run := run_of(node)) and (run.task_id, identity), run)
+            return loaded
+
+        if needs_approval and not (
+            answer := await once(config, "approval", identity, lambda _: approve(call, timeout))
+        ):
+            return denied(answer)
+        state = GivenState({} if options.inline else _states_in(tool_input, call))
+        with state.in_use():
+            return await (result() if options.inline else with_callbacks(self, tool_input, kwargs, result))
 
     def _to_args_and_kwargs(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
         positional, named = base._to_args_and_kwargs(self, *args, **kwargs)
@@ -227,6 +242,15 @@ def _injected(input: Any, call: ToolCall) -> dict[str, str]:
         return {}
     members = encoded_members({name: item for name, item in input.items() if name not in call.arguments})
     return {name: data.decode() for name, data in members.items()}
+
+
+def _states_in(input: Any, call: ToolCall) -> dict[str, Any]:
+    """Returns the state of a runtime and the injected arguments, by their names."""
+    return {
+        name: item.state if isinstance(item, ToolRuntime) else item
+        for name, item in (input.items() if isinstance(input, dict) else ())
+        if isinstance(item, ToolRuntime) or name not in call.arguments
+    }
 
 
 def settings_of(config: Any) -> dict[str, bytes]:
@@ -266,6 +290,7 @@ async def _call(
     closure: object,
     injected: object,
     is_blocking: bool,
+    state: GivenState,
 ) -> Any:
     context = context_of(config, input)
     if options.inline:
@@ -273,7 +298,7 @@ async def _call(
         return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))
 
     async def invoke() -> Any:
-        given, own, states, checks = input, own_context.get(), StateCopies(), []
+        given, own, states, checks = input, own_context.get(), StateCopies(state), []
 
         def protected(value: object, name: str, remedy: str) -> Any:
             copy, check = unchangeable(value, name, remedy)
@@ -292,10 +317,9 @@ async def _call(
 
         def argument(name: str, item: Any) -> Any:
             if isinstance(item, ToolRuntime):
-                state, settings = states.of(item.state), for_step(item.config)
-                return dataclasses.replace(item, config=settings, context=own, state=state, stream_writer=discard)
-            is_injected = isinstance(call.arguments, dict) and name not in call.arguments
-            return states.of(item) if is_injected else copied(item, {})
+                copy, settings = states.copies[name], for_step(item.config)
+                return dataclasses.replace(item, config=settings, context=own, state=copy, stream_writer=discard)
+            return states.copies[name] if name in states.copies else copied(item, {})
 
         if isinstance(input, dict):
             given = {name: argument(name, item) for name, item in input.items()}
@@ -307,10 +331,10 @@ async def _call(
                     f"tool '{call.name}' interrupts or steers its graph, so it needs inline=True"
                 ) from None
             raise
-        states.check(call.name, result)
+        edits = states.check(call.name, result)
         for check in checks:
             check()
-        return dump(result)
+        return dump(result) | ({"edits": edits} if edits else {})
 
     return await call_tool(
         call,

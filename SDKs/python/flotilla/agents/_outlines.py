@@ -2,11 +2,13 @@
 
 import array
 import collections
+import contextlib
 import functools
 import io
 import itertools
 import operator
 import random
+import sys
 import types
 from collections.abc import Iterator
 from enum import Enum
@@ -22,6 +24,18 @@ _BUFFERS = (io.StringIO, io.BytesIO, array.array)
 _SEQUENCES = (list, tuple, set, frozenset, collections.deque)
 _SAMPLE_MAX = 10_000
 _PARTS_MAX = 1_000
+_CELLS_MAX = 200_000
+
+
+def _cells(table: Any) -> int | None:
+    """Stands for the cells of NumPy's or pandas' object, whose text has only its edges. It samples a large one."""
+    with contextlib.suppress(TypeError, ValueError, IndexError):
+        if (package := type(table).__module__.partition(".")[0]) in ("numpy", "pandas"):
+            rows = table[:: 1 + table.size // _CELLS_MAX]
+            if package == "pandas":
+                rows = sys.modules[package].util.hash_pandas_object(rows).to_numpy()
+            return hash(rows.tobytes())
+    return None
 
 
 def state_of(part: Any) -> object:
@@ -33,9 +47,10 @@ def state_of(part: Any) -> object:
     if isinstance(part, types.GeneratorType):
         frame = part.gi_frame
         return [frame.f_lasti, *(each for each in frame.f_locals.values() if is_data(each))] if frame else []
-    # The text of a large array or data frame has only its edges and its shape.
-    if isinstance(part, itertools.count) or hasattr(type(part), "__array__"):
+    if isinstance(part, itertools.count):
         return repr(part)
+    if hasattr(type(part), "__array__"):
+        return repr(part), _cells(part)
     return operator.length_hint(part) if type(part).__module__ == "builtins" and isinstance(part, Iterator) else None
 
 

@@ -1,0 +1,184 @@
+"""What a plain tool of LangGraph changes in the state in place, and what callbacks see of it."""
+
+import io
+from typing import Annotated, Any
+
+import pytest
+from langchain.agents import AgentState, create_agent
+from langchain_core.callbacks import BaseCallbackHandler
+from langchain_core.messages import ToolMessage
+from langgraph.graph import START, StateGraph
+from langgraph.prebuilt import InjectedState, ToolNode, ToolRuntime
+from langgraph.types import Command, RetryPolicy, interrupt
+
+import flotilla
+from flotilla import _encoding
+from flotilla.langgraph import checkpointer, tool
+from shops import result_of
+from test_langgraph import THREAD, chat
+
+pytestmark = pytest.mark.flotilla
+
+
+class Merged(AgentState):
+    data: Annotated[dict, lambda old, new: old | new]
+
+
+class Replaced(AgentState):
+    data: Annotated[Any, lambda old, new: new]
+
+
+def editor(name, edit, gets_member=False, ledger=None):
+    def returned(data, id):
+        edit(data)
+        (ledger if ledger is not None else []).append(name)
+        return Command(update={"data": data, "messages": [ToolMessage("done", tool_call_id=id)]})
+
+    async def whole(runtime: ToolRuntime) -> Command:
+        """Edits."""
+        return returned(runtime.state["data"], runtime.tool_call_id)
+
+    async def member(data: Annotated[Any, InjectedState("data")], runtime: ToolRuntime) -> Command:
+        """Edits."""
+        return returned(data, runtime.tool_call_id)
+
+    return tool(name)(member if gets_member else whole)
+
+
+async def final_data(schema, make, *tools):
+    async def ask(script):
+        return (await agent.ainvoke({"messages": [("user", script)], "data": make()}))["data"]
+
+    agent = create_agent(chat(), tools, state_schema=schema)
+    return await result_of(ask, " ".join(each.name for each in tools))
+
+
+@pytest.mark.parametrize("schema", [Merged, Replaced])
+@pytest.mark.parametrize("gets_member", [False, True])
+async def test_parallel_edits_of_one_member_are_merged(schema, gets_member):
+    tools = [editor(name, lambda files, name=name: files.update({name: "new"}), gets_member) for name in "abc"]
+    files = await final_data(schema, lambda: dict.fromkeys("abz", "old"), *tools)
+    assert files == dict.fromkeys("abc", "new") | {"z": "old"}
+
+
+async def test_parallel_appends_to_one_member_are_merged():
+    tools = [editor(name, lambda cart, name=name: cart.append(name)) for name in "ab"]
+    assert sorted(await final_data(Replaced, lambda: ["z"], *tools)) == ["a", "b", "z"]
+
+
+async def test_parallel_edits_of_one_value_are_refused():
+    tools = [editor(name, lambda budget: budget.update(left=budget["left"] - 6)) for name in "ab"]
+    with pytest.raises(flotilla.RunFailed, match="both changed 'data' of the state"):
+        await final_data(Replaced, lambda: {"left": 10}, *tools)
+
+
+@pytest.mark.parametrize("error", [ValueError, None])
+async def test_a_node_that_runs_again_keeps_each_edit_once(error):
+    async def ask(script):
+        async def act(state):
+            updates = await node.ainvoke(state)
+            if errors:
+                raise errors.pop()
+            return updates if error or interrupt("Sure?") else None
+
+        async def think(state):
+            return {"messages": [await chat().bind_tools(tools).ainvoke(state["messages"])]}
+
+        errors, node = [error()] if error else [], ToolNode(tools)
+        graph = StateGraph(Replaced).add_node(think).add_node(act, retry_policy=RetryPolicy(retry_on=ValueError))
+        graph = graph.add_edge(START, "think").add_edge("think", "act").compile(checkpointer())
+        state = await graph.ainvoke({"messages": [("user", script)], "data": ["z"]}, THREAD)
+        return (state if error else await graph.ainvoke(Command(resume=True), THREAD))["data"]
+
+    ledger = []
+    tools = [editor(name, lambda cart, name=name: cart.append(name), ledger=ledger) for name in "ab"]
+    assert (sorted(await result_of(ask, "a b")), sorted(ledger)) == (["a", "b", "z"], ["a", "b"])
+
+
+class Basket:
+    def __init__(self):
+        self.items, self._notes = [], []
+
+
+class Table:
+    """Stands for a data frame."""
+
+    def __array__(self):
+        raise NotImplementedError
+
+    def __repr__(self):
+        return f"{self._rows} rows"
+
+    def __init__(self):
+        self._rows = 3
+
+
+def changer(change):
+    @tool
+    async def edit(runtime: ToolRuntime) -> str:
+        """Edits."""
+        change(runtime.state["data"])
+        return "done"
+
+    return edit
+
+
+@pytest.mark.parametrize(
+    ("make", "change"),
+    [
+        (io.StringIO, lambda data: data.write("a")),
+        (Table, lambda data: vars(data).update(_rows=2)),
+        (lambda: {"baskets": [Basket()]}, lambda data: data["baskets"][0].items.append(1)),
+    ],
+)
+async def test_a_change_inside_a_shared_object_is_refused(make, change):
+    with pytest.raises(flotilla.RunFailed, match="in place"):
+        await final_data(Replaced, make, changer(change))
+
+
+async def test_the_log_names_a_changed_private_attribute(caplog):
+    async def ask(script):
+        await agent.ainvoke({"messages": [("user", script)], "data": Basket()})
+
+    _encoding.warn.cache_clear()
+    agent = create_agent(chat(), [changer(lambda data: data._notes.append(1))], state_schema=Replaced)
+    await result_of(ask, "edit")
+    assert "_notes of the Basket in 'data' has changed while tool 'edit' ran" in caplog.text
+    caplog.clear()
+
+
+@pytest.mark.parametrize("inline", [False, True])
+async def test_a_callback_can_refuse_a_tool(inline):
+    class Guard(BaseCallbackHandler):
+        raise_error = True
+
+        def on_tool_start(self, serialized, *args, **details):
+            raise PermissionError(serialized["name"])
+
+    @tool(inline=inline)
+    async def delete() -> None:
+        """Deletes."""
+        ledger.append("delete")
+
+    async def ask(script):
+        with pytest.raises(PermissionError, match="delete"):
+            await agent.ainvoke({"messages": [("user", script)]}, {"callbacks": [Guard()]})
+
+    agent, ledger = create_agent(chat(), [delete]), []
+    await result_of(ask, "delete")
+    assert ledger == []
+
+
+async def test_a_graphs_events_have_the_start_and_the_end_of_a_plain_tool():
+    @tool
+    async def look(order: str) -> str:
+        """Looks."""
+        return "seen"
+
+    async def ask(script):
+        events = agent.astream_events({"messages": [("user", script)]})
+        start, end = [each async for each in events if each["name"] == "look"]
+        return [start["event"], start["data"]["input"], end["event"], end["data"]["output"].content]
+
+    agent = create_agent(chat(), [look])
+    assert await result_of(ask, "look") == ["on_tool_start", {"order": "A1"}, "on_tool_end", "seen"]
