@@ -1,6 +1,7 @@
 """An MCP server on standard input, with a tool, a prompt and a resource. It imports no library, to start quickly."""
 
 import json
+import os
 import sys
 
 RESULTS = {
@@ -16,10 +17,16 @@ RESULTS = {
 }
 
 if __name__ == "__main__":
+    calls = 0
     for request in map(json.loads, sys.stdin):
         if request["method"] == "tools/call" and "exit" in sys.argv:
             break
         if "id" in request:
+            if request["method"] == "ping" and "forgetful" in sys.argv and calls:
+                break
+            if request["method"] == "tools/call" and "counting" in sys.argv:
+                calls += 1
+                RESULTS["tools/call"]["content"][0]["text"] = f"{calls}@{os.getpid()}"
             result = RESULTS.get(request["method"])
             reply = {"result": result} if result else {"error": {"code": -32601, "message": "Method not found"}}
             print(json.dumps({"jsonrpc": "2.0", "id": request["id"]} | reply), flush=True)

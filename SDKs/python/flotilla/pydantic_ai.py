@@ -31,7 +31,7 @@ from ._logging import is_replaying
 from ._messages import awakeable
 from ._records import now, sleep
 from ._steps import Retry
-from .agents import MODEL_RETRY, _pydantic_backend, _pydantic_steps, text_writer
+from .agents import MODEL_RETRY, _pydantic_backend, _pydantic_sessions, _pydantic_steps, text_writer
 from .agents._agent_runs import agent_run
 from .agents._approvals import approve
 from .agents._calls import Options, check_plain_call, record, refuse
@@ -304,6 +304,7 @@ def _tool_options(ctx: RunContext[Any]) -> Mapping[str, Options]:
 
 
 _pydantic_backend.install(_tool_options)
+_pydantic_sessions.install()
 _pydantic_steps.install()
 _iterate = Agent.iter
 
@@ -326,8 +327,9 @@ async def _as_agent_run(iteration: Any, schemas: tuple[Any, ...]) -> AsyncIterat
     outer = _output_schemas.get()
     _output_schemas.set(schemas)
     try:
-        async with agent_run(), iteration as run:
-            yield run
+        with _pydantic_sessions.keeping_sessions():
+            async with agent_run(), iteration as run:
+                yield run
     finally:
         _output_schemas.set(outer)
 

@@ -28,6 +28,7 @@ from ._context_locks import Access
 from ._equal_requests import place_of
 from ._events import ToolCall
 from ._outputs import argument_defaults, restored
+from ._pydantic_sessions import current_sessions
 from ._pydantic_steps import counting, detached, is_def, tool_usage
 from ._replay import digest
 from ._writers import access_of, tool_finders
@@ -183,7 +184,10 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         self, *, operation_id: object, name: str, body: Body, cache_key: tuple[Any, ...], config: Options
     ) -> object:
         if isinstance(operation_id, durable.ToolsetCallToolId):
-            return await self._call_tool(cache_key[0], cache_key[2], body, config)
+            outcome = await self._call_tool(cache_key[0], cache_key[2], body, config)
+            if (sessions := current_sessions.get()) is not None:
+                sessions.used.add(operation_id.toolset_id)
+            return outcome
         if isinstance(operation_id, durable.ModelRequestId):
             agent, (model, history, _, offered, ctx) = name.partition("__model.")[0], cache_key
             request, prompt = functools.partial(detached, body), [model, _prompt_of(history)]

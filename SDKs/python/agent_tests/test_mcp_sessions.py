@@ -1,0 +1,65 @@
+"""The session that a run of pydantic-ai keeps with an MCP server."""
+
+import asyncio
+import os
+import re
+import sys
+
+import pytest
+from fastmcp.client.transports import StdioTransport
+from pydantic_ai import Tool
+from pydantic_ai.mcp import MCPToolset
+
+import flotilla
+import mcp_shop
+from flotilla import _encoding
+from flotilla.agents import ApprovalRequest, answer
+from shops import events_of, result_of
+from test_pydantic_ai import output, refund, shop
+
+pytestmark = pytest.mark.flotilla
+NEW_SESSION = "MCP toolset 'mcp' has a new session"
+
+
+def counting_shop(*modes):
+    mcp = MCPToolset(
+        StdioTransport(sys.executable, [mcp_shop.__file__, "counting", *modes], keep_alive=False), id="mcp"
+    )
+    _encoding.warn.cache_clear()
+    return output(shop(toolsets=[mcp], tools=[Tool(refund, requires_approval=True)]))
+
+
+async def counts_in(text):
+    """Also waits until the servers have ended."""
+    found = re.findall(r"(\d+)@(\d+)", text)
+    async with asyncio.timeout(20):
+        while any(os.path.exists(f"/proc/{pid}") for _, pid in found):
+            await asyncio.sleep(0.01)
+    return [int(count) for count, _ in found]
+
+
+async def test_the_calls_of_a_run_share_a_session_that_ends_with_it():
+    assert await counts_in(await result_of(counting_shop(), "stock; stock")) == [1, 2]
+
+
+async def test_a_lost_session_is_replaced_with_a_warning(caplog):
+    assert await counts_in(await result_of(counting_shop("forgetful"), "stock; stock")) == [1, 1]
+    assert NEW_SESSION in caplog.text
+    caplog.clear()
+
+
+async def test_a_session_ends_with_its_execution(server, caplog):
+    @flotilla.workflow
+    async def support() -> str:
+        return await ask("stock; refund; stock")
+
+    ask = counting_shop()
+    async with asyncio.timeout(40), flotilla.Node([support], memory=True) as node:
+        (request,) = await events_of(run := await node.start(support), ApprovalRequest, 1)
+        await run.pause()
+        assert await counts_in(str(server.requests[-1])) == [1]
+        await run.resume()
+        await answer(run, request.id, True)
+        assert await counts_in(await run.result()) == [1, 1]
+    assert NEW_SESSION in caplog.text
+    caplog.clear()
