@@ -25,6 +25,7 @@ from ._decisions import decisions
 from ._equal_requests import check_captures, place_of
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed, without_iterators
+from ._overtaken import Turn
 from ._replay import digest, settled
 from ._retries import retry_after
 from ._tool_threads import thread_slot
@@ -315,12 +316,23 @@ async def call_tool(
         async with thread_slot() if is_blocking else contextlib.nullcontext():
             return await announced()
 
+    async def as_step(turn: Turn | None) -> Any:
+        changes = Changes(context)
+        try:
+            with noting():
+                return await _record(f"tool:{call.name}", attempt, options, identity, changes, origin.get())
+        except Exception:
+            if turn is not None and not required("a tool").is_over:
+                await turn.note_failure(changes)
+            raise
+
     async def run() -> Any:
         try:
             lock = lock_of(context, None if options.inline else (call.name, identity[1]))
             has_to_wait = await await_writers(context) or (lock is not None and lock.locked())
+            turn = Turn(lock, digest(identity), context) if lock and not options.inline else None
             async with lock or contextlib.nullcontext():
-                if has_to_wait:
+                if (turn and await turn.give_way()) or has_to_wait:
                     # The hooks after the previous call may change the context too.
                     await settled()
                     proceed()
@@ -332,7 +344,7 @@ async def call_tool(
                     return await announced()
                 await check_captures(call.name, digest(identity), closure)
                 with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
-                    return await record(f"tool:{call.name}", attempt, options, identity, context, origin.get())
+                    return await as_step(turn)
         except Exception as problem:
             decisions().note_failure()
             if show and not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):

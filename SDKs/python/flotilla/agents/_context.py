@@ -24,6 +24,7 @@ from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, copied, parts_of
+from ._bases import on_current_base, relative_to
 from ._globals import global_members
 from ._helpers import rebound, refers_to, release_copies
 from ._merges import MISSING, Merge, conflict
@@ -174,6 +175,7 @@ class Changes:
         # The entry keeps the context alive, so that its ID stays unique.
         self._versions = local(("context", id(context)), lambda: (context, collections.Counter[str]()))[1]
         self._base_versions = self._versions.copy()
+        self.applied: dict[str, Any] = {}
 
     def _encoded(self, members: dict[Any, Any]) -> dict[str, bytes]:
         return encoded_members({k: v for k, v in members.items() if self._globals.get(k, MISSING) is not v})
@@ -211,6 +213,8 @@ class Changes:
                 change: dict[str, Any] = {"version": self._base_versions[name]}
                 if value is MISSING:
                     return change
+                if name in before:
+                    change |= relative_to(public_members(self._base).get(name), value)
                 # A merge fills the workflow's own containers, so their classes need no record.
                 kept = aliases.identities()
                 with contextlib.suppress(ValueError, TypeError):
@@ -292,10 +296,13 @@ class Changes:
             new = _decoded(self._context, name, change["value"]) if "value" in change else MISSING
             new = from_classes(change["withClasses"]) if "withClasses" in change else new
             with_set_fields(new, change)
+            if "base" in change:
+                new = on_current_base(name, base.get(name, MISSING), new, change)
             merge = Merge(self._aliases, moves)
             plans[name] = merge.plan(name, base.get(name, MISSING), current.get(name, MISSING), new)
         if (former := changed_members.get()) is not None:
             former |= dict.fromkeys(plans) | encoded_members({name: current[name] for name in plans if name in current})
+        self.applied = changes
         for name, plan in plans.items():
             _assign(self._context, name, plan())
             self._versions[name] += 1

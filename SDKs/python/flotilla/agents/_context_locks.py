@@ -20,6 +20,8 @@ Access = Literal["reads", "appends", "writes"] | list[str] | None
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
 #: How the tool that starts in this task uses its context, according to its recorded decision.
 access: ContextVar[Access] = ContextVar("flotilla.access", default=None)
+#: The turn that the running call has taken before its timeout, and so before the turn of its step.
+outer_turn: ContextVar["ContextLock | None"] = ContextVar("flotilla.outer_turn", default=None)
 _LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore"})
 _LOCK_PACKAGES = frozenset({"asyncio", "anyio", "threading", "_thread"})
 
@@ -34,7 +36,7 @@ class ContextLock:
         # The objects stay alive, so that their IDs stay unique.
         self._queue, self._objects = queue, {id(each): each for each in objects}
         self._holders, self._turn = lock_holders.get(), required("a tool").create_future()
-        self._call, self._loans = call, contextlib.ExitStack()
+        self._call, self._loans, self._outer = call, contextlib.ExitStack(), outer_turn.get()
         #: The locks that the call's step takes. The turn starts only while workflow code does not hold them.
         self.needed: list[Lock] = []
 
@@ -73,9 +75,24 @@ class ContextLock:
             await released(busy)
             self._turn = required("a tool").create_future()
 
+    def has_waiters(self) -> bool:
+        """During the turn: whether other calls wait for its end."""
+        is_awaited = any(not each._turn.done() and self._excludes(each) for each in self._queue)
+        return is_awaited or (self._outer is not None and self._outer.has_waiters())
+
+    async def requeue(self) -> None:
+        """During the turn: ends it, and takes another one behind the waiting calls."""
+        await self.__aexit__()
+        if self._outer is not None:
+            await self._outer.requeue()
+        self._turn = required("a tool").create_future()
+        await self.__aenter__()
+
     async def __aexit__(self, *_: object) -> None:
         self._loans.close()
-        self._queue.remove(self)
+        # A cancellation may have ended `requeue`.
+        if self in self._queue:
+            self._queue.remove(self)
         for each in self._queue:
             each._try()
 

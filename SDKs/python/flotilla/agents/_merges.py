@@ -22,7 +22,7 @@ def conflict(path: str) -> NoReturn:
     )
 
 
-def _is_unchanged(base: object, new: object) -> bool:
+def is_unchanged(base: object, new: object) -> bool:
     return new == base and set_fields(new) == set_fields(base)
 
 
@@ -37,7 +37,7 @@ class Merge:
         """Plans to repeat in `current` what has turned `base` into `new`. A `defaultdict` makes its items empty."""
         if current == base:
             return lambda: self.aliases.restore(path, new, self.moves)
-        if _is_unchanged(base, new):
+        if is_unchanged(base, new):
             return lambda: current
         if base is MISSING and has_default and isinstance(new, list | dict | set) and isinstance(current, type(new)):
             base = {} if isinstance(new, dict) else type(new)()
@@ -73,7 +73,7 @@ class Merge:
 
         size = len(base)
         appended = [*map(taken, range(size, len(new)))]
-        if _is_unchanged(base, new[:size]):
+        if is_unchanged(base, new[:size]):
             plans = [*map(kept, current), *appended]
         elif current[:size] == base:
             plans = [*map(taken, range(len(new))), *map(kept, current[size:])]

@@ -48,7 +48,7 @@ from ._calls import (
     refuse,
 )
 from ._context import own_context
-from ._context_locks import await_writers, lock_of
+from ._context_locks import await_writers, lock_of, outer_turn
 from ._events import ToolCall
 from ._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from ._replay import digest
@@ -88,6 +88,7 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             )
     outer = is_guarded.get()
     is_guarded.set(bool(function_tool.tool_output_guardrails))
+    outer_turn.set(queue if queue and start == "step" else None)
     try:
         async with queue or contextlib.nullcontext():
             return await _invoke_function_tool_with_metadata(
@@ -97,6 +98,7 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
         return await _timeout_result(function_tool, context)
     finally:
         is_guarded.set(outer)
+        outer_turn.set(None)
 
 
 class _TimedOut(Exception):

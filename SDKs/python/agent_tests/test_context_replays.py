@@ -1,0 +1,161 @@
+"""The recorded changes of a context, after an operator's retry or a deploy."""
+
+import asyncio
+import dataclasses
+
+import agents
+import pytest
+from langchain.agents import create_agent
+from langgraph.prebuilt import ToolRuntime
+from pydantic_ai import RunContext
+
+import flotilla
+import test_langgraph as graphs
+import test_openai_agents as runners
+import test_pydantic_ai as typed
+from flotilla import _encoding, langgraph, openai_agents
+from flotilla.agents import ApprovalRequest, answer, approval
+from shops import events_of
+
+pytestmark = pytest.mark.flotilla
+
+
+@dataclasses.dataclass
+class Policy:
+    limit: int
+    refunds: int = 0
+
+
+@dataclasses.dataclass
+class Account:
+    left: int = 30
+    tries: int = 0
+    policy: Policy = dataclasses.field(default_factory=lambda: Policy(0))
+    notes: dict[str, str] = dataclasses.field(default_factory=dict)
+
+
+def shop(framework, pay, names):
+    """Returns a function that calls the named tools at once. Each passes its name and the account to `pay`."""
+
+    def tool(name):
+        async def typed_tool(ctx: RunContext[Account]) -> None:
+            pay(name, ctx.deps)
+
+        async def runner_tool(ctx: agents.RunContextWrapper[Account]) -> None:
+            pay(name, ctx.context)
+
+        async def graph_tool(runtime: ToolRuntime[Account]) -> None:
+            """Pays."""
+            pay(name, runtime.context)
+
+        if framework == "openai-agents":
+            return openai_agents.tool(
+                agents.function_tool(runner_tool, name_override=name, failure_error_function=None)
+            )
+        typed_tool.__name__ = name
+        return typed_tool if framework == "pydantic-ai" else langgraph.tool(name)(graph_tool)
+
+    tools, script = [*map(tool, names)], " ".join(names)
+    if framework == "pydantic-ai":
+        agent = typed.shop(tools=tools, deps_type=Account)
+        return lambda account: agent.run(script, deps=account)
+    if framework == "openai-agents":
+        agent = runners.shop(tools=tools)
+        return lambda account: openai_agents.run(agent, script, context=account)
+    agent = create_agent(graphs.chat(), tools, context_schema=Account)
+    return lambda account: agent.ainvoke({"messages": [("user", script)]}, context=account)
+
+
+@pytest.mark.parametrize("strict", [False, True])
+@pytest.mark.parametrize("failing", ["a", "b", "bc"])
+@pytest.mark.parametrize("framework", ["pydantic-ai", "openai-agents", "langgraph"])
+async def test_a_retried_call_sees_the_changes_of_those_that_had_waited_for_it(framework, failing, strict, caplog):
+    def pay(name, account):
+        account.tries += 1
+        if name in down:
+            raise ConnectionError
+        if account.left >= 10:
+            account.left -= 10
+            paid.append(name)
+
+    @flotilla.workflow(strict=strict)
+    async def payments() -> int:
+        await ask(account := Account())
+        return account.left
+
+    ask, down, paid = shop(framework, pay, "abcd"), set(failing), []
+    async with asyncio.timeout(30), flotilla.Node([payments], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(payments)).result()
+        down.clear()
+        for _ in failing:
+            await run.retry()
+            while (facts := await run.describe())["status"] == "running":
+                await asyncio.sleep(0.01)
+            if facts["status"] != "failed":
+                break
+        assert facts["status"] == "completed", facts
+        assert (await run.result(), len(paid), len(set(paid))) == (0, 3, 3)
+        await flotilla.testing.replay([payments], await run.history())
+    if failing == "bc":
+        # The events of the second failure are in the stream already, and now match the records of the first.
+        caplog.get_records("call")[:] = [each for each in caplog.records if "took the record" not in each.getMessage()]
+
+
+@pytest.mark.parametrize("framework", ["pydantic-ai", "openai-agents", "langgraph"])
+async def test_a_replay_keeps_what_a_deploy_has_changed_beside_a_tools_change(framework, caplog):
+    def pay(name, account):
+        account.policy.refunds += 1
+        account.notes["last"] = name
+        del account.notes["first"]
+
+    @flotilla.workflow
+    async def payments() -> list[object]:
+        await ask(account := Account(policy=Policy(limit), notes=dict(notes)))
+        await approval("end")
+        return [account.policy.limit, account.policy.refunds, account.notes]
+
+    _encoding.warn.cache_clear()
+    ask, limit, notes = shop(framework, pay, "a"), 1000, {"first": "", "fax": ""}
+    async with asyncio.timeout(30), flotilla.Node([payments], memory=True) as node:
+        (request,) = await events_of(run := await node.start(payments), ApprovalRequest, 1)
+        await run.pause()
+        limit, notes = 50, {"first": "", "email": ""}
+        await run.resume()
+        await answer(run, request.id, True)
+        assert await run.result() == [50, 1, {"last": "a", "email": ""}]
+    assert "policy of an agent's context differs" in caplog.text
+    caplog.clear()
+
+
+@pytest.mark.parametrize("spends", [False, True])
+async def test_a_retry_keeps_a_redone_append_to_a_shared_member_and_pauses_for_a_redone_sum(spends, server, caplog):
+    async def pay(ctx: RunContext[dict]) -> None:
+        ctx.deps["shared"]["paid"].append(ctx.deps["name"])
+        ctx.deps["shared"]["left"] -= 10 * spends
+
+    @flotilla.workflow
+    async def batch() -> list[str]:
+        shared, failures = {"paid": [], "left": 20}, []
+        for name in "ann", "bob":
+            try:
+                await agent.run(f"pay {name}", deps={"name": name, "shared": shared})
+            except Exception as failure:
+                failures.append(failure)
+        if failures:
+            raise failures[0]
+        return shared["paid"]
+
+    agent, server.failures = typed.shop(tools=[pay]), [(401, {})]
+    async with asyncio.timeout(30), flotilla.Node([batch], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(batch)).result()
+        await run.retry()
+        while (facts := await run.describe())["status"] != "completed":
+            if facts["status"] == "paused":
+                if "would undo" in facts["reason"]:
+                    break
+                await run.resume(accept=True)
+            await asyncio.sleep(0.01)
+        assert "shared/'left'" in facts["reason"] if spends else await run.result() == ["ann", "bob"]
+    caplog.clear()
