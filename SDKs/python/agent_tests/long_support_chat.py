@@ -84,6 +84,11 @@ def test_an_approved_refund_and_its_answer_appear_once_after_a_kill(server: Mode
 
             # A revoked token ends as an expired one does.
             with flotilla.BlockingClient(urlsplit(page.dashboard()).netloc) as client:
+                run = client.get_run(page.dashboard().rpartition("/")[2])
+                run.pause()
+                page.wait("!document.querySelector('#paused').hidden")
+                run.resume()
+                page.wait("document.querySelector('#paused').hidden")
                 (key,) = client.request("GET", "/v1/tokens")["tokens"]
                 client.request("DELETE", f"/v1/tokens/{key['id']}")
             page.click("Deny")

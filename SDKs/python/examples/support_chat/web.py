@@ -44,6 +44,11 @@ def create_app(data: str, origins: list[str]) -> FastAPI:
             "dashboard": f"http://{node.http_address}/#/run/{run.id}",
         }
 
+    @app.get("/chats/{chat}/status")
+    async def status(chat: UUID) -> str:
+        """A paused run emits nothing, so the page has to ask."""
+        return str((await node.get_run(f"chat-{chat}").describe())["status"])
+
     @app.put("/chats/{chat}/questions/{id}")
     async def ask(chat: UUID, id: UUID, text: Annotated[str, Body(embed=True, min_length=1, max_length=4000)]) -> None:
         """Delivers a question once, even if the page repeats the request."""

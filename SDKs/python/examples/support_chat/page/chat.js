@@ -87,6 +87,12 @@ async function follow(after) {
   };
 }
 
+async function showPause() {
+  const response = await fetch(`/chats/${encodeURIComponent(chat)}/status`).catch(() => null);
+  document.querySelector("#paused").hidden = (await response?.json().catch(() => null)) !== "paused";
+  setTimeout(showPause, 2000);
+}
+
 form.onsubmit = async (event) => {
   event.preventDefault();
   form.inert = true;
@@ -98,4 +104,4 @@ addEventListener("unhandledrejection", (event) => {
   event.preventDefault();
   add("failure", event.reason.message);
 });
-follow();
+follow().then(showPause);
