@@ -219,3 +219,13 @@ async def test_a_result_without_equality_is_no_change_of_the_messages() -> None:
 
     agent = shop(Durability(tools={"pay": ToolOptions(inline=True)}), tools=[pay, refund])
     assert "refunded" in await result_of(output(agent), "pay;refund")
+
+
+async def test_the_log_names_a_tool_that_adds_another(caplog: pytest.LogCaptureFixture) -> None:
+    def unlock() -> None:
+        toolset.add_function(refund)
+
+    toolset = FunctionToolset([unlock], id="till")
+    await result_of(output(shop(toolsets=[toolset])), "unlock")
+    assert "changed while its tool 'unlock' ran" in caplog.text
+    caplog.clear()

@@ -17,6 +17,7 @@ from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnecti
 from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
 
 from .._attempts import current_step
+from .._encoding import warn
 from .._execution import in_workflow
 from .._steps import Step
 from ..errors import StepFailed, StepTimedOut, Unencodable
@@ -133,7 +134,13 @@ async def _call_inline(
             check_plain_call(name, Options(at_most_once=function._at_most_once))
         # The attempts of a step would share the arguments.
         own = tool_args if tool_usage.get() is None else copied(tool_args, {})
+        names = set(self.tools)
         result = await _call_function(self, name, own, ctx, tool)
+        if tool_usage.get() is not None and names != set(self.tools):
+            warn(
+                f"the tools of a toolset have changed while its tool '{name}' ran, and a restart undoes that; "
+                "declare them all, and offer them with a filter that reads deps"
+            )
         if tool_usage.get() is not None and _resembles_file(getattr(result, "return_value", result)):
             raise Unencodable(f"pydantic-ai would restore a dict of tool '{name}' as a file; rename its key 'kind'")
         return result if tool_usage.get() is None else _with_base64(result)
