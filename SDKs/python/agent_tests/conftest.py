@@ -36,7 +36,7 @@ def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Ite
     yield running_server
     logged = [each.getMessage() for each in caplog.get_records("call") if each.name.startswith(("flotilla", "asyncio"))]
     expected = "(has|run) failed|paused|data in memory|for a call of tool|would get an answer|a review|other arguments"
-    expected += "|after a retry|has taken the answer|recorded in another order"
+    expected += "|after a retry|has taken the answer|recorded in another order|before it failed"
     assert [line for line in logged if not re.search(expected, line)] == []
 
 

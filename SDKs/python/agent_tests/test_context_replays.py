@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import uuid
 
 import agents
 import pytest
@@ -15,7 +16,7 @@ import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import _encoding, langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer, approval
-from shops import events_of
+from shops import events_of, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -71,7 +72,7 @@ def shop(framework, pay, names):
 @pytest.mark.parametrize("framework", ["pydantic-ai", "openai-agents", "langgraph"])
 async def test_a_retried_call_sees_the_changes_of_those_that_had_waited_for_it(framework, failing, strict, caplog):
     def pay(name, account):
-        account.tries += 1
+        account.tries += name in down and failing == "a"
         if name in down:
             raise ConnectionError
         if account.left >= 10:
@@ -81,7 +82,7 @@ async def test_a_retried_call_sees_the_changes_of_those_that_had_waited_for_it(f
     @flotilla.workflow(strict=strict)
     async def payments() -> int:
         await ask(account := Account())
-        return account.left
+        return account.left + account.tries
 
     ask, down, paid = shop(framework, pay, "abcd"), set(failing), []
     async with asyncio.timeout(30), flotilla.Node([payments], memory=True) as node:
@@ -124,7 +125,7 @@ async def test_a_replay_keeps_what_a_deploy_has_changed_beside_a_tools_change(fr
         await run.resume()
         await answer(run, request.id, True)
         assert await run.result() == [50, 1, {"last": "a", "email": ""}]
-    assert "policy of an agent's context differs" in caplog.text
+    assert "policy/'limit' of an agent's context differs" in caplog.text
     caplog.clear()
 
 
@@ -159,3 +160,46 @@ async def test_a_retry_keeps_a_redone_append_to_a_shared_member_and_pauses_for_a
             await asyncio.sleep(0.01)
         assert "shared/'left'" in facts["reason"] if spends else await run.result() == ["ann", "bob"]
     caplog.clear()
+
+
+async def test_a_retry_pauses_if_a_later_call_has_built_on_the_change_of_the_failed_one():
+    def pay(name, account):
+        account.left -= 10
+        if name in down:
+            raise ConnectionError
+
+    @flotilla.workflow
+    async def payments() -> int:
+        await ask(account := Account())
+        return account.left
+
+    ask, down = shop("pydantic-ai", pay, "ab"), {"a"}
+    async with asyncio.timeout(30), flotilla.Node([payments], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(payments)).result()
+        down.clear()
+        await run.retry()
+        assert "tool 'a' has changed 'left' of its context before it failed" in await reason_for_pause(run)
+        await run.resume(accept=True)
+        assert await run.result() == 0
+
+
+async def test_a_replay_keeps_a_drawn_id_and_does_not_append_again_to_a_list_that_outlives_it():
+    def pay(name, account):
+        account["cart"]["last"] = name
+        account["log"].append(name)
+
+    @flotilla.workflow(strict=True)
+    async def payments() -> None:
+        await ask(account := {"cart": {"id": f"cart-{uuid.uuid4().hex[:8]}"}, "log": log})
+        seen.append(account["cart"]["id"])
+        await approval("end")
+
+    ask, log, seen = shop("pydantic-ai", pay, "a"), [], []
+    async with asyncio.timeout(30), flotilla.Node([payments], memory=True) as node:
+        (request,) = await events_of(run := await node.start(payments), ApprovalRequest, 1)
+        await run.pause()
+        await run.resume()
+        await answer(run, request.id, True)
+        await run.result()
+    assert (log, seen) == (["a"], [seen[0]] * 2)

@@ -8,6 +8,8 @@ from pydantic_ai.capabilities import Hooks
 from pydantic_ai.messages import ToolReturnPart
 
 import flotilla
+from flotilla import _encoding
+from flotilla.agents import approval
 from flotilla.pydantic_ai import Durability, ToolOptions
 from shops import result_of
 
@@ -19,7 +21,7 @@ class Shop:
 
     def __init__(self, **options):
         has_begun, has_failed, self.ledger = asyncio.Event(), asyncio.Event(), []
-        self.releases = True
+        self.releases, self.asks = True, False
 
         async def charge() -> str:
             has_begun.set()
@@ -47,7 +49,7 @@ class Shop:
             self.ledger.append("audit")
 
         async def after(ctx, *, call, tool_def, args, result):
-            await audit()
+            await (approval("review") if self.asks else audit())
             return result
 
         async def holding(ctx, *, call, tool_def, args, handler):
@@ -83,3 +85,14 @@ async def test_a_timeout_interrupts_the_tool_that_a_failed_agent_waits_for():
     async with flotilla.Node([support], memory=True) as node:
         await (await node.start(support)).result(timeout=20)
     assert shop.ledger == []
+
+
+async def test_a_failed_agent_asks_for_no_approval_in_the_hook_of_a_running_tool(caplog):
+    async def ask(script):
+        with pytest.raises(ConnectionError):
+            await shop.agent.run(script)
+
+    _encoding.warn.cache_clear()
+    (shop := Shop()).asks = True
+    await result_of(ask, "charge stock held")
+    assert "tool 'charge' finishes although its agent has failed" in caplog.text

@@ -1,10 +1,12 @@
 """What a plain tool of LangGraph changes in the state in place, and what callbacks see of it."""
 
+import asyncio
 import io
 from typing import Annotated, Any
 
 import pytest
 from langchain.agents import AgentState, create_agent
+from langchain.agents.middleware import AgentMiddleware
 from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.messages import ToolMessage
 from langgraph.graph import START, StateGraph
@@ -64,6 +66,39 @@ async def test_parallel_edits_of_one_member_are_merged(schema, gets_member):
 async def test_parallel_appends_to_one_member_are_merged():
     tools = [editor(name, lambda cart, name=name: cart.append(name)) for name in "ab"]
     assert sorted(await final_data(Replaced, lambda: ["z"], *tools)) == ["a", "b", "z"]
+
+
+async def test_an_edit_is_kept_if_it_ends_after_that_of_a_later_call():
+    @tool
+    async def slow(runtime: ToolRuntime) -> Command:
+        """Edits."""
+        await has_returned.wait()
+        runtime.state["data"].append("slow")
+        message = ToolMessage("done", tool_call_id=runtime.tool_call_id)
+        return Command(update={"data": runtime.state["data"], "messages": [message]})
+
+    class Release(AgentMiddleware):
+        async def awrap_tool_call(self, request, handler):
+            result = await handler(request)
+            await flotilla.step(release)()
+            return result
+
+    async def release() -> None:
+        has_returned.set()
+
+    async def ask(script):
+        return (await agent.ainvoke({"messages": [("user", script)], "data": []}))["data"]
+
+    has_returned, fast = asyncio.Event(), editor("fast", lambda cart: cart.append("fast"))
+    agent = create_agent(chat(), [slow, fast], state_schema=Replaced, middleware=[Release()])
+    assert await result_of(ask, "slow fast") == ["fast", "slow"]
+
+
+async def test_parallel_calls_may_set_the_same_flag(caplog):
+    tools = [editor(name, lambda data, name=name: data.update({name: 1, "dirty": True})) for name in "ab"]
+    assert await final_data(Merged, dict, *tools) == {"a": 1, "b": 1, "dirty": True}
+    assert "have both set runtime.data/'dirty'" in caplog.text
+    caplog.clear()
 
 
 async def test_parallel_edits_of_one_value_are_refused():

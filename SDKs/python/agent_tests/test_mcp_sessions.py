@@ -63,3 +63,14 @@ async def test_a_session_ends_with_its_execution(server, caplog):
         assert await counts_in(await run.result()) == [1, 1]
     assert NEW_SESSION in caplog.text
     caplog.clear()
+
+
+async def test_a_waiting_run_does_not_share_its_session():
+    @flotilla.workflow
+    async def support(script: str) -> str:
+        return await ask(script)
+
+    ask = counting_shop()
+    async with asyncio.timeout(40), flotilla.Node([support], memory=True) as node:
+        await events_of(await node.start(support, "stock; refund"), ApprovalRequest, 1)
+        assert await counts_in(await (await node.start(support, "stock")).result()) == [1]

@@ -84,6 +84,12 @@ class _Tool:
         self.is_in_doubt = any(step.at_most_once for step in self.steps().values())
         self.task.add_done_callback(lambda task: task.cancelled() or task.exception())
 
+    def warn_of_lost_result(self) -> None:
+        warn(
+            f"tool '{self.name}' finishes although its agent has failed, so the agent's messages lack its "
+            "result; a later turn may call it again, unless failing tools return their errors to the model"
+        )
+
     def interrupt(self) -> None:
         if not self.is_interrupted and not self.task.done():
             self.is_interrupted = True
@@ -93,7 +99,7 @@ class _Tool:
 class AgentRun:
     """One run of an agent. Its code needs both `entered` and `ending` around it."""
 
-    _is_ending = _is_over = False
+    _is_failing = _is_ending = _is_over = False
     #: The retry or the fallback of LangChain that this run stands for, if it has one input.
     wrapper: object = None
     #: Identifies the latest response of its model.
@@ -180,10 +186,7 @@ class AgentRun:
     def _warn_of_running_tools(self, problem: Exception) -> None:
         for tool in self._tools if "GraphBubbleUp" not in _class_names(problem) else ():
             if tool.steps():
-                warn(
-                    f"tool '{tool.name}' finishes although its agent has failed, so the agent's messages lack its "
-                    "result; a later turn may call it again, unless failing tools return their errors to the model"
-                )
+                tool.warn_of_lost_result()
 
     def _steps(self) -> list[Call]:
         return [call for tool in self._tools for call in tool.steps()]
@@ -280,15 +283,28 @@ def proceed() -> None:
         run._interrupt_abandoned()
     if run._root._error is not None:
         raise run._root._error
-    if any(tool.is_abandoned for tool in _enclosing_tools.get()) and not _is_cleanup():
+    if (run._is_failing or any(tool.is_abandoned for tool in _enclosing_tools.get())) and not _is_cleanup():
         raise asyncio.CancelledError
 
 
-def finishing_callers(problem: BaseException | None) -> list[object]:
-    """Returns the tasks that wait for the step of a tool which finishes in spite of the agent's error."""
+@contextlib.contextmanager
+def finishing_callers(problem: BaseException | None) -> Iterator[list[object]]:
+    """Yields the tasks that wait for the step of a tool which finishes in spite of the agent's error.
+
+    During the block, their hooks can start no other call and ask for no approval.
+    """
     if (run := _current.get()) is None or not isinstance(problem, Exception) or _is_timeout(problem):
-        return []
-    return [tool.caller for tool in run._tools if not tool.is_inline and not tool.is_abandoned and tool.steps()]
+        yield []
+        return
+    tools = [tool for tool in run._tools if not tool.is_inline and not tool.is_abandoned and tool.steps()]
+    run._is_failing = bool(tools)
+    try:
+        yield [tool.caller for tool in tools]
+    finally:
+        run._is_failing = False
+    for tool in tools:
+        if tool.caller is not None and tool.caller.cancelled() and not tool.is_abandoned:
+            tool.warn_of_lost_result()
 
 
 def start_over(wrapper: object) -> None:

@@ -330,7 +330,7 @@ async def call_tool(
         try:
             lock = lock_of(context, None if options.inline else (call.name, identity[1]))
             has_to_wait = await await_writers(context) or (lock is not None and lock.locked())
-            turn = Turn(lock, digest(identity), context) if lock and not options.inline else None
+            turn = Turn(lock, call.name, digest(identity), context) if lock and not options.inline else None
             async with lock or contextlib.nullcontext():
                 if (turn and await turn.give_way()) or has_to_wait:
                     # The hooks after the previous call may change the context too.

@@ -29,7 +29,7 @@ from ._globals import global_members
 from ._helpers import rebound, refers_to, release_copies
 from ._merges import MISSING, Merge, conflict
 from ._outlines import exact_data, is_opaque, outline
-from ._replay import local
+from ._replay import local, retried_failures
 from ._set_fields import lost_set_fields, with_set_fields
 from ._untyped import behaves_alike, from_classes, with_classes
 
@@ -67,7 +67,7 @@ def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> d
 
     data: dict[str, str] = {}
     copies = {id(item) for name, item in public_members(context).items() if name in names} | {id(context)}
-    for name, item in () if _is_client(context) else (all_members(context) | nested).items():
+    for name, item in () if is_client(context) else (all_members(context) | nested).items():
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
             if id(item) not in copies:
@@ -105,7 +105,7 @@ def _set_fields(context: object) -> set[str]:
     return context.model_fields_set if isinstance(context, BaseModel) else set()
 
 
-def _is_client(context: object) -> bool:
+def is_client(context: object) -> bool:
     """Whether a context owns a resource, which a copy would close or open again."""
     members = set(dir(type(context)))
     can_close = members & {"close", "aclose"} and members & {"__enter__", "__aenter__"}
@@ -123,7 +123,7 @@ def _copy(context: Any, names: list[str], has_others: bool = False) -> Any:
         return tuple.__new__(type(context), items)
     has_fields = any(not name.startswith("_") for name in inspect.get_annotations(type(context)))
     is_blank = not all_members(context) and (has_fields or type(context) is SimpleNamespace)
-    if _is_client(context) or not (names or has_others or is_blank or isinstance(context, dict)):
+    if is_client(context) or not (names or has_others or is_blank or isinstance(context, dict)):
         return context
     try:
         own = copy.copy(context)
@@ -175,6 +175,7 @@ class Changes:
         # The entry keeps the context alive, so that its ID stays unique.
         self._versions = local(("context", id(context)), lambda: (context, collections.Counter[str]()))[1]
         self._base_versions = self._versions.copy()
+        self._retries = len(retried_failures())
         self.applied: dict[str, Any] = {}
 
     def _encoded(self, members: dict[Any, Any]) -> dict[str, bytes]:
@@ -191,7 +192,7 @@ class Changes:
         """Returns a copy with the helpers that refer to it, and their originals."""
         copies, helpers, members = self._aliases.counterparts(aliases) | {id(self._context): own}, [], all_members(own)
         for name, item in members.items() if own is not self._context else ():
-            if name not in self._names and refers_to(item, copies) and not _is_client(item):
+            if name not in self._names and refers_to(item, copies) and not is_client(item):
                 with contextlib.suppress(TypeError, AttributeError):
                     members[name] = rebound(item, copies)
                     _assign(own, name, members[name])
@@ -214,7 +215,7 @@ class Changes:
                 if value is MISSING:
                     return change
                 if name in before:
-                    change |= relative_to(public_members(self._base).get(name), value)
+                    change |= relative_to(public_members(self._base).get(name), value, self._retries)
                 # A merge fills the workflow's own containers, so their classes need no record.
                 kept = aliases.identities()
                 with contextlib.suppress(ValueError, TypeError):
@@ -232,7 +233,7 @@ class Changes:
             remedy = "use values that come back equal from JSON, with classes of a module"
             raise Unencodable(
                 f"a tool has changed {name!r} of its context to a value that a replay cannot restore; "
-                + ("that context counts as a client, so use a dataclass" if _is_client(own) else remedy)
+                + ("that context counts as a client, so use a dataclass" if is_client(own) else remedy)
             )
 
         def recorded() -> dict[str, Any]:
@@ -308,6 +309,16 @@ class Changes:
             self._versions[name] += 1
             if "isSet" in changes[name]:
                 _set_fields(self._context).add(name)
+
+    def undo(self) -> list[str]:
+        """Takes back what `apply` has changed. Returns the members that stay, because other calls have changed them."""
+        base, kept = public_members(self._base), []
+        for name in self.applied:
+            if self._versions[name] == self._base_versions[name] + 1:
+                _assign(self._context, name, self._aliases.restore(name, base.get(name, MISSING), {}))
+            else:
+                kept.append(name)
+        return kept
 
 
 def unchangeable(value: Any, name: str, remedy: str) -> tuple[Any, Callable[[], None]]:

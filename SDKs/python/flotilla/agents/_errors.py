@@ -93,10 +93,9 @@ def _describe(problem: Exception, body_max: int = _MEMBER_MAX) -> dict[str, Any]
     # Retry policies and handlers read the status of an HTTP client's error.
     if isinstance(status := getattr(vars(problem).get("response"), "status_code", None), int):
         described["status"] = int(status)
-        # A streamed response has no text until it is read.
-        with contextlib.suppress(Exception):
-            if isinstance(body := vars(problem)["response"].text, str):
-                described["body"] = well_formed(_cut(body, body_max))
+        # `text` would download the rest of a streamed response.
+        if isinstance(body := getattr(vars(problem)["response"], "_content", None), bytes):
+            described["body"] = _cut(body.decode(errors="replace"), body_max)
     if isinstance(problem, OSError):
         members = {name: getattr(problem, name) for name in ("errno", "strerror", "filename", "filename2")}
         described["slots"] = {

@@ -4,9 +4,10 @@ Each attempt gets a copy. A change that the tool's `Command` carries is merged i
 parallel calls share in LangGraph. Any other change is refused.
 """
 
-import asyncio
 import contextlib
-from collections.abc import Iterator
+import copy
+import logging
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from langchain_core.messages import BaseMessage
@@ -15,14 +16,24 @@ from langgraph.types import Command
 
 from .._encoding import warn
 from .._equal_values import SCALARS
-from .._execution import required
 from ..errors import WrongState
 from ._agent_runs import noting
 from ._aliases import Aliases, attributes_of, containers_of, copied, fill, parts_of
-from ._context import encoded_members, public_members
+from ._context import encoded_members, is_client, public_members
 from ._merges import Merge
 from ._outlines import is_opaque, outline
 from ._replay import local
+
+
+class _SharingUpdate(dict[str, Any]):
+    """`ToolNode` copies each update at once. The copy would lack the edits of the calls that end later."""
+
+    shared: Collection[object] = ()
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> "_SharingUpdate":
+        own = _SharingUpdate(copy.deepcopy(dict(self), memo | {id(each): each for each in self.shared}))
+        own.shared = self.shared
+        return own
 
 
 class GivenState:
@@ -32,29 +43,12 @@ class GivenState:
         self.bases = {name: _copy(item) for name, item in given.items()}
         self._members = _members(given)
         self._aliases = {path: Aliases({path: item}) for path, item in self._members.items()}
-        self._end: asyncio.Future[None] = required("a tool").create_future()
-        self._earlier: list[asyncio.Future[None]] = []
 
-    @contextlib.contextmanager
-    def in_use(self) -> Iterator[None]:
-        """Encloses the call."""
-        calls, own = local("calls with state", list[GivenState]), set(map(id, self._members.values()))
-        self._earlier = [each._end for each in calls if not own.isdisjoint(map(id, each._members.values()))]
-        calls.append(self)
-        try:
-            yield
-        finally:
-            calls.remove(self)
-            self._end.set_result(None)
-
-    async def merge(self, tool: str, result: object, edits: list[Any], key: object, run: object) -> None:
+    def merge(self, tool: str, result: object, edits: list[Any], key: object, run: object) -> None:
         """Repeats the recorded edits, and makes the result carry the graph's own objects.
 
         `key` identifies the call across the runs of its node, and `run` is the current one.
         """
-        # `ToolNode` copies each update at once, and the last call's may replace the others.
-        if self._earlier:
-            await asyncio.wait(self._earlier)
         first, first_run = local(("edited state", key), lambda: (self, run))
         first = self if first_run is run else first
         bases, updates = _members(first.bases), _updates(result)
@@ -63,7 +57,9 @@ class GivenState:
                 continue
             if first is self or first._members[path] is not own:
                 try:
-                    plan = Merge(self._aliases[path], moves).plan(path, bases[path], own, updates[place][name])
+                    plan = Merge(self._aliases[path], moves, allows_equal=True).plan(
+                        path, bases[path], own, updates[place][name]
+                    )
                 except WrongState:
                     with noting():
                         raise WrongState(
@@ -73,6 +69,10 @@ class GivenState:
                 if (merged := plan()) is not own:
                     fill(own, parts_of(merged) or {}, merged)
             updates[place][name] = own
+        for each in _commands(result):
+            if isinstance(each.update, dict):
+                object.__setattr__(each, "update", update := _SharingUpdate(each.update))
+                update.shared = [*self._members.values()]
 
 
 class StateCopies:
@@ -182,7 +182,8 @@ def _unwatched(given: dict[str, Any]) -> dict[str, str]:
         with contextlib.suppress(RuntimeError):
             for key, item in _parts(state).items():
                 for place, each in enumerate(() if _is_conversation(item) else _objects_in(item)):
-                    for attribute, value in () if isinstance(each, BaseStore) else attributes_of(each).items():
+                    is_service = isinstance(each, BaseStore | logging.Logger) or is_client(each)
+                    for attribute, value in () if is_service else attributes_of(each).items():
                         owner = f"{type(each).__name__} number {place + 1}" if place else type(each).__name__
                         data[f"{attribute} of the {owner} in '{key or name}'"] = outline(value)
     return data

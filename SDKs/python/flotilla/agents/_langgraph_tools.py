@@ -209,7 +209,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 return outcome
             loaded = load(deepcopy(outcome))
             if edits := outcome.get("edits"):
-                await state.merge(call.name, loaded, edits, (run := run_of(node)) and (run.task_id, identity), run)
+                state.merge(call.name, loaded, edits, (run := run_of(node)) and (run.task_id, identity), run)
             return loaded
 
         if needs_approval and not (
@@ -217,8 +217,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         ):
             return denied(answer)
         state = GivenState({} if options.inline else _states_in(tool_input, call))
-        with state.in_use():
-            return await (result() if options.inline else with_callbacks(self, tool_input, kwargs, result))
+        return await (result() if options.inline else with_callbacks(self, tool_input, kwargs, result))
 
     def _to_args_and_kwargs(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
         positional, named = base._to_args_and_kwargs(self, *args, **kwargs)

@@ -5,6 +5,7 @@ import dataclasses
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+from .._encoding import warn
 from ..errors import WrongState
 from ._aliases import Aliases, fill, parts_of
 from ._set_fields import set_fields
@@ -32,12 +33,17 @@ class Merge:
 
     aliases: Aliases
     moves: dict[str, Any]
+    #: Whether two calls may set one flag or text to the same value.
+    allows_equal: bool = False
 
     def plan(self, path: str, base: Any, current: Any, new: Any, *, has_default: bool = False) -> Plan:
         """Plans to repeat in `current` what has turned `base` into `new`. A `defaultdict` makes its items empty."""
         if current == base:
             return lambda: self.aliases.restore(path, new, self.moves)
         if is_unchanged(base, new):
+            return lambda: current
+        if self.allows_equal and isinstance(new, bool | str | None) and current == new:
+            warn(f"parallel tools have both set {path} to the same value, and neither has seen the other's change")
             return lambda: current
         if base is MISSING and has_default and isinstance(new, list | dict | set) and isinstance(current, type(new)):
             base = {} if isinstance(new, dict) else type(new)()

@@ -24,17 +24,17 @@ _BUFFERS = (io.StringIO, io.BytesIO, array.array)
 _SEQUENCES = (list, tuple, set, frozenset, collections.deque)
 _SAMPLE_MAX = 10_000
 _PARTS_MAX = 1_000
-_CELLS_MAX = 200_000
+_CELLS_MAX = 50_000
 
 
 def _cells(table: Any) -> int | None:
     """Stands for the cells of NumPy's or pandas' object, whose text has only its edges. It samples a large one."""
-    with contextlib.suppress(TypeError, ValueError, IndexError):
+    with contextlib.suppress(TypeError, ValueError, IndexError, AttributeError):
         if (package := type(table).__module__.partition(".")[0]) in ("numpy", "pandas"):
-            rows = table[:: 1 + table.size // _CELLS_MAX]
-            if package == "pandas":
-                rows = sys.modules[package].util.hash_pandas_object(rows).to_numpy()
-            return hash(rows.tobytes())
+            step = 1 + table.size // _CELLS_MAX
+            if package == "numpy":
+                return hash(table.flat[::step].tobytes())
+            return hash(sys.modules[package].util.hash_pandas_object(table[::step]).to_numpy().tobytes())
     return None
 
 

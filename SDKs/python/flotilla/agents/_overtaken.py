@@ -1,7 +1,7 @@
 """Keeps the order of a context's changes after an operator's retry.
 
 The calls that waited for a failed call's turn may have run, and their records build on its changes. So the redone call
-repeats those changes, and then takes a turn behind these calls.
+repeats those changes, takes a turn behind these calls, and then undoes its changes.
 """
 
 from typing import Any
@@ -16,8 +16,9 @@ from ._replay import count, local, retried_failures
 class Turn:
     """The turn of a call that may change its context."""
 
-    def __init__(self, lock: ContextLock, identity: str, context: object) -> None:
-        self._lock, self._context, self._call = lock, context, f"{identity}:{count(f'turn:{identity}')}"
+    def __init__(self, lock: ContextLock, tool: str, identity: str, context: object) -> None:
+        self._lock, self._tool, self._context = lock, tool, context
+        self._call = f"{identity}:{count(f'turn:{identity}')}"
 
     async def note_failure(self, changes: Changes) -> None:
         """Follows the failure of the call's step, before the turn ends."""
@@ -31,8 +32,13 @@ class Turn:
             if time not in known:
                 known[time] = await decisions().fixed(_key(time), None, 0)
             if known[time] and known[time][0] == self._call:
-                Changes(self._context).apply(known[time][1])
+                (failed := Changes(self._context)).apply(known[time][1])
                 await self._lock.requeue()
+                if kept := failed.undo():
+                    required("a tool").doubt(
+                        f"tool '{self._tool}' has changed {kept[0]!r} of its context before it failed, and a later "
+                        "call has changed that too; if you accept, the tool runs again on top of both changes"
+                    )
                 has_waited = True
         return has_waited
 

@@ -235,15 +235,15 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
 
 async def _drain(*tasks: asyncio.Task[Any], msg: object = None) -> None:
     """After a call's error: awaits the calls whose tools finish anyway, so that the messages get their results."""
-    finishing = finishing_callers(sys.exception()) if in_workflow() else []
-    kept = [each for each in tasks if each in finishing]
-    try:
-        await _utils.cancel_and_drain(*(each for each in tasks if each not in kept), msg=msg)
-        if kept:
-            await asyncio.wait(kept)
-    finally:
-        if kept:
-            await _utils.cancel_and_drain(*kept)
+    with finishing_callers(sys.exception() if in_workflow() else None) as finishing:
+        kept = [each for each in tasks if each in finishing]
+        try:
+            await _utils.cancel_and_drain(*(each for each in tasks if each not in kept), msg=msg)
+            if kept:
+                await asyncio.wait(kept)
+        finally:
+            if kept:
+                await _utils.cancel_and_drain(*kept)
 
 
 def _tools_of(agent: object, gets_deps: bool) -> list[object]:

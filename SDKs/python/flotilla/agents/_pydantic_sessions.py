@@ -1,4 +1,4 @@
-"""Keeps the session of an MCP server open between the steps of an agent's run, because the server may keep state in it.
+"""Gives each run of an agent its own session with an MCP server, because the server may keep state in it.
 
 A session belongs to the node's event loop. It ends with the run, or with its execution.
 """
@@ -6,6 +6,7 @@ A session belongs to the node's event loop. It ends with the run, or with its ex
 import asyncio
 import contextlib
 import contextvars
+import copy
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
@@ -16,47 +17,66 @@ from .._encoding import warn
 from .._guard import allow_io
 
 _METHOD_NOT_FOUND = -32601
+_PING_SECONDS = 2
+#: The loop holds its tasks only weakly.
+_exits = set[asyncio.Task[None]]()
+
+
+def _can_be_private(toolset: Any) -> bool:
+    """All runs share a session that the application has opened, and a process that is kept alive."""
+    from fastmcp.client import transports as kinds
+
+    transport = toolset.client.transport
+    is_own = isinstance(transport, kinds.StreamableHttpTransport | kinds.SSETransport | kinds.FastMCPTransport)
+    return not toolset._running_count and (is_own or getattr(transport, "keep_alive", True) is False)
+
+
+def _private(toolset: Any) -> Any:
+    """Returns a copy with a connection of its own."""
+    from fastmcp.client.transports import StdioTransport
+
+    own = copy.copy(toolset)
+    vars(own).pop("_enter_lock", None)
+    own.client, own._running_count, own._exit_stack = toolset.client.new(), 0, None
+    if isinstance(given := own.client.transport, StdioTransport):
+        own.client.transport = StdioTransport(given.command, given.args, given.env, given.cwd, False, given.log_file)
+    return own
 
 
 class _Hold:
-    """One entry of a toolset. Its session is open while it has any, and runs may share it."""
+    """Keeps an entered toolset open."""
 
     def __init__(self, toolset: Any) -> None:
         self.toolset, self._loop, self._end = toolset, asyncio.get_running_loop(), asyncio.Event()
-        self.task = self._loop.create_task(self._exit_at_end(), context=contextvars.Context())
-        _holds.add(self)
+        _exits.add(task := self._loop.create_task(self._exit_at_end(), context=contextvars.Context()))
+        task.add_done_callback(_exits.discard)
 
     async def _exit_at_end(self) -> None:
         try:
             await self._end.wait()
         finally:
-            try:
-                with contextlib.suppress(Exception):
-                    await self.toolset.__aexit__(None, None, None)
-            finally:
-                _holds.discard(self)
+            with contextlib.suppress(Exception):
+                await self.toolset.__aexit__(None, None, None)
+
+    @property
+    def has_session(self) -> bool:
+        """Newer versions of the protocol have none."""
+        return self.toolset.client.initialize_result is not None
+
+    async def is_alive(self) -> bool:
+        """A server forgets its sessions in a restart. A busy one may not answer."""
+        try:
+            async with asyncio.timeout(_PING_SECONDS):
+                await self.toolset.client.ping()
+        except Exception as problem:
+            code = getattr(getattr(problem, "error", None), "code", None)
+            return isinstance(problem, TimeoutError) or code == _METHOD_NOT_FOUND
+        return True
 
     def release(self) -> None:
         # The loop may have closed meanwhile.
         with allow_io(), contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._end.set)
-
-
-_holds = set[_Hold]()
-
-
-async def _drop_if_broken(toolset: Any) -> None:
-    """Closes a session that its server has forgotten, as after a restart. Each run that holds it would keep it open."""
-    if not any(each.toolset is toolset for each in [*_holds]):
-        return
-    try:
-        await toolset.client.ping()
-    except Exception as problem:
-        if getattr(getattr(problem, "error", None), "code", None) != _METHOD_NOT_FOUND:
-            holds = [each for each in [*_holds] if each.toolset is toolset]
-            for each in holds:
-                each.release()
-            await asyncio.shield(asyncio.gather(*(each.task for each in holds)))
 
 
 class Sessions:
@@ -73,21 +93,21 @@ class Sessions:
         """In a step: returns the entered toolset of the run. The caller exits it."""
         async with self._locks.setdefault(toolset.id, asyncio.Lock()):
             if (hold := self._holds.get(toolset.id)) is not None:
-                await _drop_if_broken(hold.toolset)
-                if hold in _holds:
+                if hold.has_session and await hold.is_alive():
                     return await hold.toolset.__aenter__()
-            await _drop_if_broken(own := await toolset.for_run(ctx))
-            await own.__aenter__()
-            # Newer versions of the protocol have no sessions.
-            if not self._is_closed and own.client.initialize_result is not None:
-                self._holds[toolset.id] = _Hold(await own.__aenter__())
+                self._holds.pop(toolset.id).release()
+            await (own := _private(await toolset.for_run(ctx))).__aenter__()
+            hold = self._holds[toolset.id] = _Hold(own)
+            try:
+                await own.__aenter__()
+            finally:
                 if self._is_closed:
-                    self.close()
-                if toolset.id in self.used:
-                    warn(
-                        f"MCP toolset '{toolset.id}' has a new session after a replay or a lost connection, "
-                        "so its server may lack the state of the agent's earlier calls"
-                    )
+                    self._holds.pop(toolset.id).release()
+            if hold.has_session and toolset.id in self.used:
+                warn(
+                    f"MCP toolset '{toolset.id}' has a new session after a replay or a lost connection, "
+                    "so its server may lack the state of the agent's earlier calls"
+                )
             return own
 
     def close(self) -> None:
@@ -113,7 +133,7 @@ def keeping_sessions() -> Iterator[None]:
 
 @contextlib.asynccontextmanager
 async def _toolset_for_step(toolset: Any, ctx: Any) -> AsyncIterator[Any]:
-    if (sessions := current_sessions.get()) is None or ctx._run_held_toolsets or not hasattr(toolset, "client"):
+    if (sessions := current_sessions.get()) is None or not _can_be_private(toolset):
         async with toolset_for_unit(toolset, ctx) as own:
             yield own
         return
@@ -125,5 +145,5 @@ async def _toolset_for_step(toolset: Any, ctx: Any) -> AsyncIterator[Any]:
 
 
 def install() -> None:
-    """Sets the hook."""
+    """Sets the hook of the steps of MCP toolsets."""
     vars(_base)["toolset_for_unit"] = _toolset_for_step
