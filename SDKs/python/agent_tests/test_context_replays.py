@@ -104,7 +104,7 @@ async def test_a_retried_call_sees_the_changes_of_those_that_had_waited_for_it(f
 
 
 @pytest.mark.parametrize("framework", ["pydantic-ai", "openai-agents", "langgraph"])
-async def test_a_replay_keeps_what_a_deploy_has_changed_beside_a_tools_change(framework, caplog):
+async def test_a_replay_keeps_an_added_key_of_a_changed_member_and_warns_of_an_edited_one(framework, caplog):
     def pay(name, account):
         account.policy.refunds += 1
         account.notes["last"] = name
@@ -124,7 +124,7 @@ async def test_a_replay_keeps_what_a_deploy_has_changed_beside_a_tools_change(fr
         limit, notes = 50, {"first": "", "email": ""}
         await run.resume()
         await answer(run, request.id, True)
-        assert await run.result() == [50, 1, {"last": "a", "email": ""}]
+        assert await run.result() == [1000, 1, {"last": "a", "fax": "", "email": ""}]
     assert "policy/'limit' of an agent's context differs" in caplog.text
     caplog.clear()
 
@@ -179,12 +179,12 @@ async def test_a_retry_pauses_if_a_later_call_has_built_on_the_change_of_the_fai
             await (run := await node.start(payments)).result()
         down.clear()
         await run.retry()
-        assert "tool 'a' has changed 'left' of its context before it failed" in await reason_for_pause(run)
+        assert "tool 'a' has changed left of its context before it failed" in await reason_for_pause(run)
         await run.resume(accept=True)
-        assert await run.result() == 0
+        assert await run.result() == 10
 
 
-async def test_a_replay_keeps_a_drawn_id_and_does_not_append_again_to_a_list_that_outlives_it():
+async def test_a_replay_keeps_a_drawn_id_and_does_not_append_again_to_a_list_that_outlives_it(caplog):
     def pay(name, account):
         account["cart"]["last"] = name
         account["log"].append(name)
@@ -203,3 +203,26 @@ async def test_a_replay_keeps_a_drawn_id_and_does_not_append_again_to_a_list_tha
         await answer(run, request.id, True)
         await run.result()
     assert (log, seen) == (["a"], [seen[0]] * 2)
+    assert "cart/'id' of an agent's context differs" in caplog.text
+    caplog.clear()
+
+
+async def test_a_retry_takes_the_failed_attempts_keys_and_items_out_of_members_that_a_later_call_has_changed():
+    def pay(name, account):
+        account["notes"][name] = account["notes"].get(name, 0) + 1
+        account["log"].append(name)
+        if name in down:
+            raise ConnectionError
+
+    @flotilla.workflow
+    async def payments() -> dict:
+        await ask(account := {"notes": {}, "log": []})
+        return account
+
+    ask, down = shop("pydantic-ai", pay, "ab"), {"a"}
+    async with asyncio.timeout(30), flotilla.Node([payments], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(payments)).result()
+        down.clear()
+        await run.retry()
+        assert await run.result() == {"notes": {"a": 1, "b": 1}, "log": ["b", "a"]}

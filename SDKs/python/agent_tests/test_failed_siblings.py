@@ -21,7 +21,7 @@ class Shop:
 
     def __init__(self, **options):
         has_begun, has_failed, self.ledger = asyncio.Event(), asyncio.Event(), []
-        self.releases, self.asks = True, False
+        self.releases, self.hook = True, None
 
         async def charge() -> str:
             has_begun.set()
@@ -49,7 +49,7 @@ class Shop:
             self.ledger.append("audit")
 
         async def after(ctx, *, call, tool_def, args, result):
-            await (approval("review") if self.asks else audit())
+            await (self.hook or audit)()
             return result
 
         async def holding(ctx, *, call, tool_def, args, handler):
@@ -87,12 +87,13 @@ async def test_a_timeout_interrupts_the_tool_that_a_failed_agent_waits_for():
     assert shop.ledger == []
 
 
-async def test_a_failed_agent_asks_for_no_approval_in_the_hook_of_a_running_tool(caplog):
+@pytest.mark.parametrize("hook", [lambda: approval("review"), flotilla.Signal("review", str).receive])
+async def test_a_failed_agent_does_not_wait_for_a_person_in_the_hook_of_a_running_tool(hook, caplog):
     async def ask(script):
         with pytest.raises(ConnectionError):
             await shop.agent.run(script)
 
     _encoding.warn.cache_clear()
-    (shop := Shop()).asks = True
+    (shop := Shop()).hook = hook
     await result_of(ask, "charge stock held")
     assert "tool 'charge' finishes although its agent has failed" in caplog.text

@@ -9,7 +9,7 @@
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextvars import ContextVar
 from typing import Any
 
@@ -22,6 +22,7 @@ from .._error_classes import causes
 from .._execution import required
 from .._transcript_versions import enclosing_readers
 from ..errors import FlotillaError, OutcomeUnknown, ResultTooLarge, RunCancelled, Unencodable, WrongState
+from ._replay import settled
 
 #: After these errors, a call may have had an effect that the history lacks.
 UNRECORDED = (OutcomeUnknown, ResultTooLarge, Unencodable, WrongState)
@@ -305,6 +306,19 @@ def finishing_callers(problem: BaseException | None) -> Iterator[list[object]]:
     for tool in tools:
         if tool.caller is not None and tool.caller.cancelled() and not tool.is_abandoned:
             tool.warn_of_lost_result()
+
+
+async def await_callers(callers: Collection[asyncio.Task[Any]]) -> None:
+    """Returns when those tasks have ended, or wait for anything but a tool or a step. A hook may wait for days."""
+    execution, run = required("an agent"), _current.get()
+    while run is not None and not all(each.done() for each in callers):
+        await settled()
+        calls = [execution.calls.get(number) for number in execution.invocations]
+        busy = [tool.task for tool in run._running() if tool.caller in callers]
+        steps = [each for each in calls if isinstance(each, Call) and each.branch in callers and not each.done()]
+        if not (busy or steps):
+            return
+        await asyncio.wait([*busy, *steps], return_when=asyncio.FIRST_COMPLETED)
 
 
 def start_over(wrapper: object) -> None:

@@ -1,25 +1,19 @@
-"""Repeats a tool's change on another value than it had, as after a deploy or an operator's retry.
+"""Handles a recorded change whose member has another value than the tool has seen, as after a deploy or a retry.
 
 A record has the whole changed member. It also has a tree of the parts that the tool has touched: a dict for the keys
 of a dict or an object, a list with the former length of a list that has grown, or the checksum of a replaced value.
 """
 
-import dataclasses
-import re
 import zlib
-from datetime import datetime
+from decimal import Decimal
 from typing import Any
-from uuid import UUID
 
 from .._encoding import encode, warn
 from .._execution import required
 from ..errors import Unencodable
-from ._aliases import fill, parts_of
+from ._aliases import containers_of, fill, parts_of
 from ._merges import MISSING, is_unchanged
-from ._replay import retried_failures
-
-#: A UUID, a short ID with 8 or more hexadecimal digits, or a time.
-_DRAWN_TEXT = re.compile(r"([A-Za-z]{0,12}[-_])?[\da-f]{8}[-\da-f]{0,28}|\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\.\S+")
+from ._replay import local
 
 
 def _checksum(value: object) -> int:
@@ -51,67 +45,92 @@ def relative_to(base: object, new: object, retries: int) -> dict[str, object]:
     return {"base": _checksum(base), "touched": _touched(base, new), "retries": retries}
 
 
-def _looks_drawn(value: object) -> bool:
-    return isinstance(value, UUID | datetime) or (isinstance(value, str) and _DRAWN_TEXT.fullmatch(value) is not None)
+def _filled(target: Any, parts: dict[Any, Any]) -> Any:
+    return fill(target, {key: item for key, item in parts.items() if item is not MISSING}, target)
 
 
-@dataclasses.dataclass
-class _Rebase:
-    #: Whether an operator's retry may have put redone calls before the recorded one.
-    is_retried: bool
-    #: The paths whose current values give way to those that the tool has set.
-    replaced: list[str] = dataclasses.field(default_factory=list)
-    #: The paths that keep other values than the record has.
-    kept: list[str] = dataclasses.field(default_factory=list)
+def _rebased(path: str, base: Any, new: Any, touched: Any, replaced: list[str]) -> Any:
+    """Returns `base` with only the tool's changes. `replaced` gets the paths of the values that those overwrite."""
+    if isinstance(touched, list) and isinstance(base, list) and isinstance(new, list):
+        return base + new[touched[0] :]
+    if not isinstance(touched, dict) or (both := _keyed(base, new)) is None:
+        replaced += [] if touched == _checksum(base) else [path]
+        return new
+    merged = {key: both[0].get(key, MISSING) for key in both[1] | both[0]}
+    for key, item in merged.items():
+        if repr(key) in touched:
+            merged[key] = _rebased(f"{path}/{key!r}", item, both[1].get(key, MISSING), touched[repr(key)], replaced)
+    return _filled(new, merged)
 
-    def touched(self, path: str, base: Any, new: Any, touched: Any) -> Any:
-        if isinstance(touched, list) and isinstance(base, list) and isinstance(new, list):
-            # A list that outlives the execution has the call's items already.
-            if base[: len(new)] == new and not self.is_retried:
-                return new
-            return self.untouched(path, base, new[: touched[0]]) + new[touched[0] :]
-        if not isinstance(touched, dict) or (both := _keyed(base, new)) is None:
-            self.replaced += [] if touched == _checksum(base) else [path]
-            return new
-        merged = {}
-        for key in both[1] | both[0]:
-            at, old, item = f"{path}/{key!r}", both[0].get(key, MISSING), both[1].get(key, MISSING)
-            merged[key] = (
-                self.touched(at, old, item, touched[repr(key)])
-                if repr(key) in touched
-                else self.untouched(at, old, item)
-            )
-        return fill(new, {key: item for key, item in merged.items() if item is not MISSING}, new)
 
-    def untouched(self, path: str, base: Any, new: Any) -> Any:
-        if is_unchanged(base, new):
-            return base
-        # Later calls have seen the first execution's ID or time.
-        if _looks_drawn(base) and _looks_drawn(new) and not self.is_retried:
-            return new
-        if _keyed(base, new) is not None:
-            return self.touched(path, base, new, {})
-        if isinstance(base, list) and isinstance(new, list) and len(base) == len(new):
-            return [self.untouched(f"{path}/{n}", *pair) for n, pair in enumerate(zip(base, new, strict=True))]
-        self.kept.append(path)
+def _completed(path: str, base: Any, new: Any, touched: Any, replaced: list[str]) -> Any:
+    """Returns the recorded value with the keys that only `base` has. `replaced` gets the other paths that differ."""
+    if touched is None and new is MISSING:
         return base
+    if (both := _keyed(base, new)) is None or not isinstance(touched, dict | None):
+        seen = new[: touched[0]] if isinstance(touched, list) else new
+        is_same = touched == _checksum(base) if isinstance(touched, int) else is_unchanged(base, seen)
+        replaced += [] if is_same else [path]
+        return new
+    merged = {}
+    for key in both[1] | both[0]:
+        old, item = (each.get(key, MISSING) for each in both)
+        merged[key] = _completed(f"{path}/{key!r}", old, item, (touched or {}).get(repr(key)), replaced)
+    return _filled(new, merged)
 
 
-def on_current_base(name: str, base: object, new: object, change: dict[str, Any]) -> object:
-    """Returns a member's recorded value, with the parts of `base` that the tool has not touched."""
+def _redone() -> dict[int, tuple[object, int]]:
+    """Returns the containers that calls have changed after a retry, with the number of retries by then."""
+    return local("redone containers", dict)
+
+
+def note_change(member: object, change: dict[str, Any]) -> None:
+    """Follows the merge of a recorded change. The contexts of several agents may share a container."""
+    if retries := change.get("retries"):
+        _redone().update({id(each): (each, retries) for each in containers_of({"": member})})
+
+
+def on_current_base(name: str, member: object, base: object, new: object, change: dict[str, Any]) -> object:
+    """Returns the value to merge for a recorded one. `base` is a copy of the `member` from the call's start."""
     if change["base"] == _checksum(base):
         return new
-    rebase, execution = _Rebase(change["retries"] < len(retried_failures())), required("a tool")
-    new = rebase.touched(name, base, new, change["touched"])
+    replaced: list[str] = []
     differs = "of an agent's context differs from what a recorded tool call has seen"
-    hint = "look for a deploy, a clock or a random value"
-    if rebase.replaced and rebase.is_retried:
-        execution.doubt(
-            f"after a retry, {rebase.replaced[0]} {differs}, and that call would undo the difference; "
-            "a fork from that call repeats it with the new value"
+    if any(_redone().get(id(each), (None, 0))[1] > change["retries"] for each in containers_of({"": member})):
+        new = _rebased(name, base, new, change["touched"], replaced)
+        if replaced:
+            required("a tool").doubt(
+                f"after a retry, {replaced[0]} {differs}, and that call would undo the difference; "
+                "a fork from that call repeats it with the new value"
+            )
+    else:
+        new = _completed(name, base, new, change["touched"], replaced)
+    if replaced:
+        warn(
+            f"{', '.join(replaced[:3])} {differs}, and gets its recorded value back; if a deploy has changed it, "
+            "keep it in a member that tools do not change"
         )
-    if rebase.replaced:
-        warn(f"{rebase.replaced[0]} {differs}, and gets the value that the call has set; {hint}")
-    if rebase.kept and not rebase.is_retried:
-        execution.suspect(f"{rebase.kept[0]} {differs}, and keeps its new value; {hint}")
     return new
+
+
+def undone(path: str, before: Any, after: Any, current: Any, doubts: list[str]) -> Any:
+    """Takes the change from `before` to `after` out of `current`. `doubts` gets the values that have changed again."""
+    if is_unchanged(before, after):
+        return current
+    if (both := _keyed(before, after)) is not None and _keyed(after, current) is not None:
+        sides = (*both, parts_of(current) or {})
+        parts = {}
+        for key in sides[2] | sides[0]:
+            first, second, third = (each.get(key, MISSING) for each in sides)
+            parts[key] = undone(f"{path}/{key!r}", first, second, third, doubts)
+        return _filled(current, parts)
+    are_lists = all(isinstance(each, list) for each in (before, after, current))
+    if are_lists and after[: len(before)] == before and current[: len(after)] == after:
+        del current[len(before) : len(after)]
+        return current
+    if is_unchanged(after, current):
+        is_alike = isinstance(current, list | set) and type(before) is type(current)
+        return fill(current, parts_of(before) or {}, before) if is_alike else before
+    doubts.append(path)
+    kinds = {type(each) for each in (before, after, current)}
+    return current - (after - before) if kinds <= {int, float} or kinds <= {int, Decimal} else current

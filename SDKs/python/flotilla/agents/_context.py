@@ -24,7 +24,7 @@ from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, copied, parts_of
-from ._bases import on_current_base, relative_to
+from ._bases import note_change, on_current_base, relative_to, undone
 from ._globals import global_members
 from ._helpers import rebound, refers_to, release_copies
 from ._merges import MISSING, Merge, conflict
@@ -298,27 +298,29 @@ class Changes:
             new = from_classes(change["withClasses"]) if "withClasses" in change else new
             with_set_fields(new, change)
             if "base" in change:
-                new = on_current_base(name, base.get(name, MISSING), new, change)
+                new = on_current_base(name, current.get(name), base.get(name, MISSING), new, change)
             merge = Merge(self._aliases, moves)
             plans[name] = merge.plan(name, base.get(name, MISSING), current.get(name, MISSING), new)
         if (former := changed_members.get()) is not None:
             former |= dict.fromkeys(plans) | encoded_members({name: current[name] for name in plans if name in current})
         self.applied = changes
         for name, plan in plans.items():
-            _assign(self._context, name, plan())
+            _assign(self._context, name, merged := plan())
+            note_change(merged, changes[name])
             self._versions[name] += 1
             if "isSet" in changes[name]:
                 _set_fields(self._context).add(name)
 
-    def undo(self) -> list[str]:
-        """Takes back what `apply` has changed. Returns the members that stay, because other calls have changed them."""
-        base, kept = public_members(self._base), []
+    def undo(self, applied: "Changes") -> list[str]:
+        """Takes back what `apply` has changed. `applied` was created right after that.
+
+        Returns the paths of the values that other code has changed again.
+        """
+        sides, doubts = [*map(public_members, (self._base, applied._base, self._context))], list[str]()
         for name in self.applied:
-            if self._versions[name] == self._base_versions[name] + 1:
-                _assign(self._context, name, self._aliases.restore(name, base.get(name, MISSING), {}))
-            else:
-                kept.append(name)
-        return kept
+            before, after, current = (each.get(name, MISSING) for each in sides)
+            _assign(self._context, name, undone(name, before, after, current, doubts))
+        return doubts
 
 
 def unchangeable(value: Any, name: str, remedy: str) -> tuple[Any, Callable[[], None]]:

@@ -33,11 +33,13 @@ class Turn:
                 known[time] = await decisions().fixed(_key(time), None, 0)
             if known[time] and known[time][0] == self._call:
                 (failed := Changes(self._context)).apply(known[time][1])
+                applied = Changes(self._context)
                 await self._lock.requeue()
-                if kept := failed.undo():
+                if doubts := failed.undo(applied):
                     required("a tool").doubt(
-                        f"tool '{self._tool}' has changed {kept[0]!r} of its context before it failed, and a later "
-                        "call has changed that too; if you accept, the tool runs again on top of both changes"
+                        f"tool '{self._tool}' has changed {doubts[0]} of its context before it failed, and later code "
+                        "has changed that too; if you accept, the tool runs again, and a number first loses the "
+                        "difference that the failed attempt had made"
                     )
                 has_waited = True
         return has_waited

@@ -21,7 +21,7 @@ from .._encoding import warn
 from .._execution import in_workflow
 from .._steps import Step
 from ..errors import StepFailed, StepTimedOut, Unencodable
-from ._agent_runs import current_agent, enclosing_origin, finishing_callers, interrupted
+from ._agent_runs import await_callers, current_agent, enclosing_origin, finishing_callers, interrupted
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
@@ -240,7 +240,7 @@ async def _drain(*tasks: asyncio.Task[Any], msg: object = None) -> None:
         try:
             await _utils.cancel_and_drain(*(each for each in tasks if each not in kept), msg=msg)
             if kept:
-                await asyncio.wait(kept)
+                await await_callers(kept)
         finally:
             if kept:
                 await _utils.cancel_and_drain(*kept)
