@@ -1,8 +1,9 @@
 """Durable graphs of LangGraph. The graph is workflow code, and model requests and tool calls are steps."""
 
+import contextlib
 import functools
 import uuid
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from copy import deepcopy
 from typing import Any, TypeVar, overload
 
@@ -36,12 +37,14 @@ from .agents._calls import (
     request_model,
 )
 from .agents._connections import guard_connections
+from .agents._langgraph_caches import DeferredCache, with_deferred_cache
 from .agents._langgraph_nodes import once
 from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_answers, prepared
 from .agents._langgraph_tools import detach, durable_tool, extended
 from .agents._outputs import parsed
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model
+from .errors import Unencodable
 
 __all__ = ["checkpointer", "model", "tool"]
 
@@ -115,8 +118,9 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                 is_whole = "response_format" in kwargs or (kwargs.get("n") or getattr(self, "n", None) or 1) != 1
                 handlers: list[Any] = [tokens] if is_live and not is_whole else []
                 manager = AsyncCallbackManagerForLLMRun(run_id=uuid.uuid4(), handlers=handlers, inheritable_handlers=[])
+                chat = prepared(with_deferred_cache(self), tokens)
                 try:
-                    result = await base._agenerate_with_cache(prepared(self, tokens), messages, stop, manager, **kwargs)
+                    result = await base._agenerate_with_cache(chat, messages, stop, manager, **kwargs)
                 except ValueError as error:
                     if str(error) == EMPTY:
                         raise ConnectionError("the model's stream has ended before its first chunk") from error
@@ -126,6 +130,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                 tokens.correct(result.generations[0].message)
                 if is_live and not tokens.has_streamed:
                     write(result.generations[0].text)
+            if isinstance(chat.cache, DeferredCache):
+                await chat.cache.store()
             for each in result.generations:
                 # LangChain's cache adds a cost to the usage, even to an answer without one.
                 if usage := getattr(each.message, "usage_metadata", None):
@@ -139,7 +145,12 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
             withheld = {"isWithheld": True} if is_withheld else {}
             # The message's metadata have the values, which may be large, as `logprobs` are.
             infos = [each.generation_info and list(each.generation_info) for each in result.generations]
-            return to_jsonable_python({"messages": answers, "details": result.llm_output, "infos": infos} | withheld)
+            try:
+                return to_jsonable_python(
+                    {"messages": answers, "details": result.llm_output, "infos": infos} | withheld
+                )
+            except ValueError as error:
+                raise Unencodable(f"the answer of a model cannot be recorded: {error}") from None
 
         async def start(config: object) -> Any:
             answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
@@ -175,7 +186,13 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         # `astream` then yields the result of `ainvoke`.
         return not in_workflow() and base._should_stream(self, **kwargs)
 
-    wrapped: M = extended(inner, "model", _agenerate_with_cache, _generate_with_cache, _should_stream)
+    async def astream(self: M, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
+        parts: Any = base.astream(self, *args, **kwargs)
+        async with contextlib.aclosing(parts):
+            async for part in parts:
+                yield as_chunk(part).message if in_workflow() else part
+
+    wrapped: M = extended(inner, "model", _agenerate_with_cache, _generate_with_cache, _should_stream, astream)
     return wrapped
 
 

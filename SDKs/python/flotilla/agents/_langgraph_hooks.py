@@ -5,6 +5,7 @@ Nothing changes outside a workflow.
 
 import asyncio
 import contextlib
+import dataclasses
 import functools
 import importlib
 import importlib.util
@@ -21,11 +22,12 @@ from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.runnables import RunnableWithFallbacks, RunnableWithMessageHistory
 from langchain_core.runnables.config import ensure_config, var_child_runnable_config
 from langchain_core.runnables.retry import RunnableRetry
+from langchain_core.runnables.utils import gather_with_concurrency
 from langchain_core.tracers.context import _configure_hooks, register_configure_hook
 from langgraph._internal._runnable import RunnableSeq
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
-from langgraph.pregel import Pregel, _retry
+from langgraph.pregel import Pregel, _algo, _retry
 from langgraph.pregel._loop import AsyncPregelLoop, PregelLoop
 from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
@@ -297,6 +299,32 @@ def _config_of_attempt_noted(self: object, config: Any, run_manager: Any, retry_
     return _config_of_attempt(config, run_manager, retry_state)
 
 
+_retry_batch = RunnableRetry._abatch
+
+
+async def _retry_each(self: Any, inputs: list[Any], run_manager: Any, config: Any, **kwargs: Any) -> list[Any]:
+    """LangChain gives a failed input the result of another one if only some succeed in the last attempt."""
+    if not in_workflow():
+        return await _retry_batch(self, inputs, run_manager, config, **kwargs)
+
+    async def one(place: int) -> Any:
+        return (await _retry_batch(self, [inputs[place]], [run_manager[place]], [config[place]], **kwargs))[0]
+
+    return await gather_with_concurrency(config[0].get("max_concurrency"), *map(one, range(len(inputs))))
+
+
+_prepare_handler = _algo.prepare_node_error_handler_task
+
+
+def _prepare_own_handler(*args: Any, **kwargs: Any) -> Any:
+    """An error handler would pass for its failed node, whose calls and answers are kept by the task's ID."""
+    if (task := _prepare_handler(*args, **kwargs)) is not None and in_workflow() and (run := run_of(task.config)):
+        settings = task.config["configurable"]
+        own = dataclasses.replace(run, task_id=task.id, checkpoint_ns=settings["checkpoint_ns"])
+        settings[RUNTIME] = settings[RUNTIME].override(execution_info=own)
+    return task
+
+
 def _alternatives(self: Any) -> Iterator[Any]:
     yield self.runnable
     for each in self.fallbacks:
@@ -387,6 +415,8 @@ def install() -> None:
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
     Pregel.abulk_update_state = _update_seeded  # type: ignore[method-assign]
     RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]
+    RunnableRetry._abatch = _retry_each  # type: ignore[method-assign]
+    vars(importlib.import_module("langgraph.pregel._loop"))["prepare_node_error_handler_task"] = _prepare_own_handler
     RunnableWithFallbacks.runnables = property(_alternatives)  # type: ignore[method-assign, assignment]
     for chain in RunnableRetry, RunnableWithFallbacks:
         for name in "ainvoke", "abatch":

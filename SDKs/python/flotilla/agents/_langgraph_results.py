@@ -1,6 +1,7 @@
 """Records the results of LangChain's tools."""
 
 import base64
+import contextlib
 import copy
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -61,8 +62,20 @@ def dump(result: object) -> Any:
         bare = _with_messages(result, without_artifact)
     except RecursionError:
         raise Unencodable("the result of a tool cannot be recorded, because it contains itself") from None
-    recorded = to_jsonable_python(message_to_dict(bare)) if isinstance(bare, ToolMessage) else _serialized(bare)
+    recorded = _message(bare) if isinstance(bare, ToolMessage) else _serialized(bare)
     return recorded | ({"artifacts": artifacts} if any(artifacts) else {})
+
+
+def _message(message: ToolMessage) -> Any:
+    try:
+        plain = to_jsonable_python(members := message_to_dict(message))
+    except ValueError:
+        return _serialized(message)
+    # JSON turns a date in `additional_kwargs` into text.
+    with contextlib.suppress(Unencodable, ValueError):
+        if plain != members:
+            return _serialized(message)
+    return plain
 
 
 def _serialized(result: object) -> dict[str, Any]:

@@ -1,0 +1,100 @@
+"""LangChain's batches, caches, chunks and error handlers in a workflow."""
+
+import pickle
+from datetime import date
+
+import pytest
+from langchain.agents import create_agent
+from langchain.agents.middleware import ToolRetryMiddleware
+from langchain_core.caches import InMemoryCache
+from langchain_core.messages import AIMessageChunk, ToolMessage
+from langchain_core.runnables import RunnableLambda
+from langchain_openai import ChatOpenAI
+from langgraph.graph import START, StateGraph
+from langgraph.prebuilt import ToolRuntime
+from langgraph.types import Command, interrupt
+
+import flotilla
+from flotilla.langgraph import checkpointer, model, tool
+from model_server import call_of
+from shops import result_of
+from test_langgraph import THREAD, chat, output
+
+pytestmark = pytest.mark.flotilla
+
+
+async def test_a_failed_input_of_a_retried_batch_does_not_get_the_result_of_another():
+    async def work(name):
+        if name == "b":
+            raise ValueError(name)
+        return name
+
+    async def ask(_):
+        batch = RunnableLambda(work).with_retry(stop_after_attempt=1).abatch(["a", "b"], return_exceptions=True)
+        return [*map(repr, await batch)]
+
+    assert await result_of(ask) == ["'a'", "ValueError('b')"]
+
+
+async def test_an_at_most_once_tool_does_not_repeat_for_a_result_without_json():
+    @tool(at_most_once=True)
+    async def pay(runtime: ToolRuntime) -> ToolMessage:
+        """Pays."""
+        ledger.append("pay")
+        return ToolMessage("paid", tool_call_id=runtime.tool_call_id, additional_kwargs={"receipt": object()})
+
+    ledger, retrying = [], ToolRetryMiddleware(initial_delay=0.01, jitter=False)
+    with pytest.raises(flotilla.RunFailed, match="cannot be recorded"):
+        await result_of(output(create_agent(chat(), [pay], middleware=[retrying])), "pay")
+    assert ledger == ["pay"]
+
+
+async def test_a_tools_message_keeps_a_date():
+    @tool
+    async def pay() -> ToolMessage:
+        """Pays."""
+        return ToolMessage("paid", tool_call_id="call", additional_kwargs={"day": date(2030, 1, 2)})
+
+    async def ask(_):
+        message = await pay.ainvoke({"type": "tool_call", "name": "pay", "args": {}, "id": "call"})
+        return message.additional_kwargs["day"].year
+
+    assert await result_of(ask) == 2030
+
+
+async def test_a_cache_does_not_complete_a_truncated_tool_call(server):
+    class Pickling(InMemoryCache):
+        async def aupdate(self, prompt, llm_string, generations):
+            self.update(prompt, llm_string, pickle.loads(pickle.dumps(generations)))
+
+    async def ask(script):
+        return [len((await cached.ainvoke(script)).tool_calls) for _ in range(2)]
+
+    cached, server.replies = (
+        model(ChatOpenAI(model="mock", cache=Pickling())),
+        [(call_of("pay", '{"sum":12'), "length")],
+    )
+    assert (await result_of(ask, "pay"), len(server.requests)) == ([0, 0], 1)
+
+
+async def test_a_model_streams_a_chunk():
+    async def ask(script):
+        (chunk,) = [each async for each in chat().astream(script)]
+        return (AIMessageChunk("") + chunk).content
+
+    assert await result_of(ask, "hello") == await result_of(output(create_agent(chat())), "hello")
+
+
+async def test_the_error_handler_of_a_node_can_interrupt():
+    async def node(state):
+        raise KeyError
+
+    async def handler(state):
+        return {"answer": interrupt("What now?")}
+
+    async def ask(_):
+        await graph.ainvoke({}, THREAD)
+        return await graph.ainvoke(Command(resume="skip"), THREAD)
+
+    graph = StateGraph(dict).add_node(node, error_handler=handler).add_edge(START, "node").compile(checkpointer())
+    assert await result_of(ask) == {"answer": "skip"}
