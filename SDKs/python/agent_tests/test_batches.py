@@ -292,13 +292,15 @@ async def test_a_request_that_all_customers_share_may_follow_one_of_their_own():
     assert await batch.retried() == SERVED
 
 
-async def test_a_context_that_is_edited_before_the_retry_of_a_step_repeats_nothing():
+async def test_a_context_that_is_edited_before_the_retry_of_a_step_repeats_nothing(caplog):
     async def ask(script: str, customer: Customer) -> str:
         return await Batch.ask(batch, script, Customer(customer.name, list(notes)))
 
     batch, notes = Batch("pydantic-ai"), []
     batch.outages, batch.ask = [ConnectionError()], ask
     assert await batch.retried("send {}", lambda: notes.append("new")) == SERVED
+    assert "log of an agent's context differs" in caplog.text
+    caplog.clear()
 
 
 async def test_one_object_may_describe_each_customer_in_turn():

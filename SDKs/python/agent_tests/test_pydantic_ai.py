@@ -93,10 +93,12 @@ async def test_a_fallback_sees_the_models_own_error(server: ModelServer) -> None
 
 
 @pytest.mark.parametrize("is_dynamic", [False, True])
-async def test_an_mcp_toolset_runs_in_steps(is_dynamic: bool) -> None:
+async def test_an_mcp_toolset_runs_in_steps(is_dynamic: bool, caplog: pytest.LogCaptureFixture) -> None:
     mcp = MCPToolset(StdioTransport(sys.executable, [mcp_shop.__file__], keep_alive=False), id="mcp")
     toolset = DynamicToolset(lambda _: mcp, id="dynamic", per_run_step=False) if is_dynamic else mcp
     assert await result_of(output(shop(toolsets=[toolset])), "stock") == "Done: plenty"
+    assert ("for each step in spite of per_run_step" in caplog.text) == is_dynamic
+    caplog.clear()
 
 
 async def test_run_stream_and_an_event_handler_work() -> None:

@@ -20,6 +20,7 @@ from agents.run_internal import (
     turn_preparation,
     turn_resolution,
 )
+from agents.run_internal.prompt_cache_key import _model_supports_default_prompt_cache_key
 from agents.usage import _extract_raw_usage_snapshot, _response_usage_to_usage
 from openai.types import responses
 
@@ -262,6 +263,12 @@ class _Model(Model):
 
     def _get_request_settings(self, *args: Any, **kwargs: Any) -> agents.ModelSettings:
         return self._inner._get_request_settings(*args, **kwargs)
+
+    def _supports_default_prompt_cache_key(self) -> bool:
+        # A model may create its client to answer this, and a replay needs no credentials.
+        with allow_io(), contextlib.suppress(Exception):
+            return bool(_model_supports_default_prompt_cache_key(self._inner))
+        return False
 
     def get_retry_advice(self, request: Any) -> Any:
         return None if in_workflow() else self._inner.get_retry_advice(request)

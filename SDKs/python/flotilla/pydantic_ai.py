@@ -23,15 +23,15 @@ from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.exceptions import ModelConnectionError, ModelEmptyResponseError
 from pydantic_ai.models import Model
-from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
+from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolset
 
-from ._encoding import Duration
+from ._encoding import Duration, warn
 from ._execution import in_workflow, running
 from ._logging import is_replaying
 from ._messages import awakeable
 from ._records import now, sleep
 from ._steps import Retry
-from .agents import MODEL_RETRY, _pydantic_backend, _pydantic_sessions, _pydantic_steps, text_writer
+from .agents import MODEL_RETRY, _pydantic_backend, _pydantic_sessions, _pydantic_steps, _pydantic_toolsets, text_writer
 from .agents._agent_runs import agent_run
 from .agents._approvals import approve
 from .agents._calls import Options, check_plain_call, record, refuse
@@ -39,9 +39,10 @@ from .agents._connections import guard_connections
 from .agents._context import own_context, unchangeable
 from .agents._decisions import decisions
 from .agents._outputs import with_defaults
-from .agents._pydantic_backend import Backend, Denied, call_of, function_of, identity_of
+from .agents._pydantic_backend import Backend, Denied, call_of, identity_of
 from .agents._pydantic_outputs import Processing, output_functions, processing
 from .agents._pydantic_steps import detached, step_checks, tool_usage, unchangeable_messages
+from .agents._pydantic_toolsets import function_of
 from .agents._replay import stable_id
 from .agents._retries import check_finish, for_model, unfinished
 from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
@@ -57,6 +58,12 @@ _output_schemas: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.output_schem
 def _clock() -> datetime:
     """Stamps messages with the workflow's time, so that they are equal in a replay."""
     return datetime.fromtimestamp(execution.time(), UTC) if (execution := running()) else datetime.now(UTC)
+
+
+def _own_lifecycle(toolset: object) -> str | None:
+    """Returns a method with which the application's class prepares a toolset for a run."""
+    own = [vars(base) for base in type(toolset).__mro__ if not base.__module__.startswith("pydantic_ai")]
+    return next((name for name in ("for_run", "for_run_step", "__aenter__") if any(name in each for each in own)), None)
 
 
 class _Waiter(durable.ExternalEventWaiter):
@@ -181,6 +188,12 @@ class Durability(durable.BaseDurabilityCapability[Any]):
                 bases = set(type(leaf).__mro__) - {AbstractToolset}
                 if not any(base.__module__.startswith("pydantic_ai") for base in bases):
                     refuse(f"every replay would repeat the calls of {leaf.label}; return it from a DynamicToolset")
+                if isinstance(leaf, DynamicToolset) and not leaf.per_run_step:
+                    warn(
+                        f"a workflow builds {leaf.label} for each step in spite of per_run_step; keep its state in deps"
+                    )
+                if isinstance(leaf, FunctionToolset) and (own := _own_lifecycle(leaf)):
+                    refuse(f"a workflow does not call {own} of {leaf.label}; return it from a DynamicToolset")
             functions = [leaf for leaf in leaves if isinstance(leaf, FunctionToolset)]
             outputs = map(output_functions, _output_schemas.get())
             unknown = set(self._tools).difference(*(leaf.tools for leaf in functions), *outputs)
@@ -306,6 +319,7 @@ def _tool_options(ctx: RunContext[Any]) -> Mapping[str, Options]:
 _pydantic_backend.install(_tool_options)
 _pydantic_sessions.install()
 _pydantic_steps.install()
+_pydantic_toolsets.install()
 _iterate = Agent.iter
 
 

@@ -10,6 +10,7 @@ import itertools
 from typing import Any
 
 from .._execution import required
+from ._agent_runs import current_agent
 from ._aliases import parts_of
 from ._captures import captured
 from ._context import encoded_members, public_members
@@ -155,6 +156,13 @@ async def place_of(name: str, key: str, prompt: object, context: Any) -> int:
     asker = local(("asker", name), lambda: _Asker(name or "a model"))
     call = _Call(digest(prompt), digest(contents), digest(firsts))
     return await local(("places", key), lambda: _Places(asker, key)).take(call)
+
+
+async def occasion(asker: str, key: str, context: object) -> object:
+    """Identifies a step that precedes a request, such as a list of tools, by the latest response or its place."""
+    if (run := current_agent()) is not None and run.response_id:
+        return run.response_id
+    return key, await place_of(asker, key, None, context)
 
 
 async def check_captures(tool: str, key: str, function: object) -> None:

@@ -13,9 +13,10 @@ from .._execution import in_workflow
 from .._steps import Retry
 from .._workflows import current_run
 from ..errors import InvalidInput
-from ._agent_runs import interrupted
+from ._agent_runs import enclosing_origin, interrupted
 from ._calls import Options, call_tool, check_plain_call, record
 from ._connections import guard_connections
+from ._equal_requests import occasion
 from ._events import ToolCall
 from ._replay import count, digest
 from ._retries import MODEL_RETRY, for_model, is_transient
@@ -50,7 +51,12 @@ def _recorded(server: MCPServer, method: str, kind: Any) -> Callable[..., Any]:
         # The default name of a local server has only its command, such as `python`.
         parameters = getattr(server, "params", None) if server.name.startswith("stdio: ") else None
         # The SDK passes the agent and its context to `list_tools`.
-        subject = None if method == "list_tools" else digest([args, kwargs])
+        subject: object = None if method == "list_tools" else digest([args, kwargs])
+        if method == "list_tools" and callable(getattr(server, "tool_filter", None)):
+            # After an operator's retry, one user's agent would get the tools of another.
+            given = args[0] if args else kwargs.get("run_context")
+            key = digest([server.name, enclosing_origin()])
+            subject = await occasion(server.name, key, getattr(given, "context", None))
         identity = server.name, getattr(parameters, "args", None), subject
         recorded = await record(f"mcp:{method.partition('_')[2]}", request, _READ_OPTIONS, identity)
         return _adapter(kind).validate_python(recorded)

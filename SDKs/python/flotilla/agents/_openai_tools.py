@@ -34,6 +34,7 @@ from pydantic import TypeAdapter
 from pydantic_core import to_jsonable_python
 
 from .._differences import walk
+from .._encoding import warn
 from .._execution import in_workflow
 from .._steps import Retry
 from ..errors import WorkflowCodeError
@@ -141,6 +142,12 @@ def _is_same(back: object, result: object) -> bool:
     return type(back) is type(result) and (back == result) is True and len(texts) == 1 and not has_set
 
 
+def _members_of(agent: object) -> dict[str, list[int]]:
+    """Returns the IDs of an agent's public members, or of their elements."""
+    members = {name: item for name, item in getattr(agent, "__dict__", {}).items() if not name.startswith("_")}
+    return {name: [*map(id, item if isinstance(item, list) else [item])] for name, item in members.items()}
+
+
 def _function_of(tool: FunctionTool) -> object:
     return getattr(tool, "__wrapped__", tool.on_invoke_tool)
 
@@ -221,6 +228,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                 mark_blocking()
             own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
             own.usage, own.context = copy.deepcopy(before), own_context.get()
+            members = _members_of(ctx.agent)
             try:
                 async with asyncio.timeout(self._timeout) as timer:
                     outcome = self._dump(await self._invoke_tool_impl(own, input))
@@ -228,6 +236,11 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                 if not timer.expired():
                     raise
                 outcome = {"output": "ToolTimeoutError", "hasTimedOut": True}
+            for name in (name for name, item in _members_of(ctx.agent).items() if members.get(name) != item):
+                warn(
+                    f"{name} of an agent has changed while its tool '{call.name}' ran, and a restart undoes that; "
+                    "use is_enabled or instructions that read the context"
+                )
             if own.usage != before:
                 outcome["usage"] = USAGE.dump_python(_usage_delta(before, own.usage), mode="json")
             return outcome
@@ -279,6 +292,11 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                 back := from_classes(plain := with_classes(result)), result
             ):
                 return {"output": text, "withClasses": plain} | lost_set_fields(result, back)
+        if is_guarded.get():
+            warn(
+                f"the output guardrails of tool '{self._inner.name}' get its {type(result).__name__} as text, because "
+                "it does not come back equal from JSON; annotate the result, and use lists in place of sets"
+            )
         return {"output": text}
 
 

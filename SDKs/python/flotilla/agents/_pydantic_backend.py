@@ -7,30 +7,31 @@ import functools
 import re
 import sys
 from collections.abc import Callable, Mapping
-from contextvars import ContextVar
 from typing import Any
 
 from pydantic_ai import RunContext, _tool_execution, _utils, messages
 from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import AbstractAgent
 from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError
-from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
+from pydantic_ai.toolsets import FunctionToolset
 
 from .._attempts import current_step
 from .._encoding import warn
 from .._execution import in_workflow
 from .._steps import Step
-from ..errors import StepFailed, StepTimedOut, Unencodable
+from ..errors import InvalidInput, StepFailed, StepTimedOut, Unencodable
 from ._agent_runs import await_callers, current_agent, enclosing_origin, finishing_callers, interrupted
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
 from ._context_locks import Access
-from ._equal_requests import place_of
+from ._equal_requests import occasion
 from ._events import ToolCall
 from ._outputs import argument_defaults, restored
+from ._pydantic_results import returned, typed, with_type
 from ._pydantic_sessions import current_sessions
 from ._pydantic_steps import counting, detached, is_def, tool_usage
+from ._pydantic_toolsets import inner_name, listed, noting_tools
 from ._replay import digest
 from ._writers import access_of, tool_finders
 
@@ -69,12 +70,9 @@ def _prompt_of(history: list[messages.ModelMessage]) -> list[object]:
 
 async def _occasion(name: str, arguments: tuple[Any, ...]) -> object:
     """Tells an agent's other steps, such as its lists of tools, from those of the agents that a retry adds."""
-    if (run := current_agent()) is not None and run.response_id:
-        return run.response_id
     if (ctx := next((each for each in arguments if isinstance(each, RunContext)), None)) is None:
-        return None
-    key = digest([name, ctx.prompt, enclosing_origin()])
-    return key, await place_of(name.partition("__")[0], key, None, ctx.deps)
+        return getattr(current_agent(), "response_id", "") or None
+    return await occasion(name.partition("__")[0], digest([name, ctx.prompt, enclosing_origin()]), ctx.deps)
 
 
 def _answered(history: list[messages.ModelMessage]) -> set[object]:
@@ -136,6 +134,7 @@ async def _call_inline(
         own = tool_args if tool_usage.get() is None else copied(tool_args, {})
         names = set(self.tools)
         result = await _call_function(self, name, own, ctx, tool)
+        returned.get([]).append(result)
         if tool_usage.get() is not None and names != set(self.tools):
             warn(
                 f"the tools of a toolset have changed while its tool '{name}' ran, and a restart undoes that; "
@@ -152,33 +151,17 @@ async def _call_inline(
     return await call_tool(
         call,
         lambda: _call_function(self, name, arguments, ctx, tool),
-        Options(inline=True, stream=options_of(ctx).get(name, Options()).stream),
+        _as_visible(Options(inline=True, stream=options_of(ctx).get(name, Options()).stream), call.name, ctx),
         lambda result: (getattr(result, "return_value", result), False),
         ctx.deps,
         waits=(ApprovalRequired, CallDeferred),
     )
 
 
-def function_of(tool: Any) -> object:
-    """Returns the function that gets a tool's context."""
-    while hasattr(tool, "source_tool"):
-        tool = tool.source_tool
-    # A wrapper, such as a prefixed toolset, names itself as the tool's `toolset`.
-    if (schema := getattr(getattr(tool, "call_func", None), "__self__", None)) is not None:
-        return getattr(schema, "function", None)
-    return getattr(tool.toolset, "process_tool_call", None) or tool.toolset.call_tool
-
-
-_list_dynamic = DynamicToolset.get_tools
-#: In a step: gets the functions of the dynamic tools that it lists.
-_listed: ContextVar[dict[str, object] | None] = ContextVar("flotilla.listed", default=None)
-
-
-async def _list_noted(self: Any, ctx: RunContext[Any]) -> Any:
-    tools = await _list_dynamic(self, ctx)
-    if (functions := _listed.get()) is not None:
-        functions.update({name: function_of(each) for name, each in tools.items()})
-    return tools
+def _as_visible(options: Options, name: str, ctx: RunContext[Any]) -> Options:
+    """Readers of the stream see no more of a tool's result than the clients of pydantic-ai's own adapters."""
+    is_hidden = getattr(ctx.tools.get(name), "ui_visibility", None) in ("private", "redacted")
+    return dataclasses.replace(options, stream=False) if is_hidden else options
 
 
 class Backend(durable.JournalCallableOperationBackend[Options]):
@@ -191,7 +174,12 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         self, *, operation_id: object, name: str, body: Body, cache_key: tuple[Any, ...], config: Options
     ) -> object:
         if isinstance(operation_id, durable.ToolsetCallToolId):
-            outcome = await self._call_tool(cache_key[0], cache_key[2], body, config)
+            name, is_dynamic = cache_key[0], operation_id.toolset_kind == "dynamic"
+            if name not in self.tools and (inner := inner_name(operation_id, name)) in self.tools:
+                config = self.tools[inner]
+                if config.inline:
+                    raise InvalidInput(f"tool '{inner}' cannot be inline, because its toolset may do I/O")
+            outcome = await self._call_tool(name, cache_key[2], body, config, is_dynamic)
             if (sessions := current_sessions.get()) is not None:
                 sessions.used.add(operation_id.toolset_id)
             return outcome
@@ -209,25 +197,28 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
                 # A fallback takes only pydantic-ai's own errors.
                 raise ModelConnectionError(model_name=name, message=str(error), phase="read") from error
 
-        async def listing() -> Any:
-            _listed.set(self.functions)
-            return await detached(body)
+        listing = functools.partial(noting_tools, functools.partial(detached, body), self.functions)
+        return listed(await record(name, listing, config, await _occasion(name, cache_key)), operation_id)
 
-        return await record(name, listing, config, await _occasion(name, cache_key))
-
-    async def _call_tool(self, name: str, ctx: RunContext[Any], body: Body, options: Options) -> object:
+    async def _call_tool(
+        self, name: str, ctx: RunContext[Any], body: Body, options: Options, is_dynamic: bool
+    ) -> object:
         async def counted() -> Any:
+            returned.set([])
             outcome = await counting(ctx, body)
             if options.at_most_once and outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):
                 raise interrupted(name)
-            return outcome
+            return outcome if is_dynamic else with_type(function, outcome)
 
         call = await _admitted(name, ctx, "step", access_of(function := self.functions.get(name), ctx.deps))
         if call.name != name and not self.tools.get(call.name, options).inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
             options = self.tools.get(call.name, options).around(function)
-        closure = function if self.is_local else None
-        return await call_tool(call, counted, options, _shown, ctx.deps, closure=closure, is_blocking=is_def(function))
+        closure, options = function if self.is_local else None, _as_visible(options, call.name, ctx)
+        outcome = await call_tool(
+            call, counted, options, _shown, ctx.deps, closure=closure, is_blocking=is_def(function)
+        )
+        return typed(name, function, outcome)
 
     def execution_attempt(self) -> int:
         return current_step().attempt
@@ -262,4 +253,3 @@ def install(options_of: OptionsOf) -> None:
     tool_finders.append(_tools_of)
     vars(_tool_execution)["cancel_and_drain"] = _drain
     FunctionToolset.call_tool = call_tool  # type: ignore[method-assign]
-    DynamicToolset.get_tools = _list_noted  # type: ignore[method-assign]

@@ -1,0 +1,130 @@
+"""Toolsets that differ by user or rename their tools, and what hooks see of a result."""
+
+import asyncio
+import dataclasses
+import sys
+from datetime import date
+
+import agents
+import openai
+import pytest
+from agents.mcp import MCPServerStdio
+from pydantic import BaseModel
+from pydantic_ai import Tool
+from pydantic_ai.capabilities import Hooks
+from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
+
+import flotilla
+import mcp_shop
+import test_openai_agents as runners
+from flotilla import _encoding, openai_agents
+from flotilla.agents import ToolResult
+from flotilla.pydantic_ai import Durability, ToolOptions
+from model_server import call_of
+from shops import events_of, refusal_of, result_of, started
+from test_pydantic_ai import output, refund, shop
+
+pytestmark = pytest.mark.flotilla
+
+
+class ForAdmins(FunctionToolset):
+    async def for_run(self, ctx):
+        return self if ctx.deps == "admin" else FunctionToolset(id=self.id)
+
+
+async def test_a_toolset_that_prepares_each_run_is_refused_in_a_workflow_and_works_elsewhere(server):
+    agent = shop(toolsets=[ForAdmins([refund], id="till")])
+    assert "does not call for_run" in await refusal_of(output(agent, deps="guest"), "refund")
+    await agent.run("refund", deps="guest")
+    assert "tools" not in server.requests[-1]
+
+
+@pytest.mark.parametrize("name", ["shop_refund", "back"])
+async def test_the_options_of_a_dynamic_tool_go_by_its_inner_name(name):
+    def toolset(_):
+        inner = FunctionToolset([refund])
+        return inner.renamed({"back": "refund"}) if name == "back" else inner.prefixed("shop").filtered(lambda *_: True)
+
+    agent = shop(Durability(tools={"refund": ToolOptions(stream=False)}), toolsets=[DynamicToolset(toolset, id="own")])
+    async with started(output(agent), name) as run:
+        assert [each.result for each in await events_of(run, ToolResult)] == [""]
+        assert await run.result() == "Done: refunded"
+
+
+async def test_readers_do_not_see_the_result_of_a_private_tool():
+    async with started(output(shop(tools=[Tool(refund, ui_visibility="private")])), "refund") as run:
+        assert [each.result for each in await events_of(run, ToolResult)] == [""]
+
+
+class Row(BaseModel):
+    day: date
+    secret: str = ""
+    note: str = ""
+
+
+async def test_a_hook_gets_a_result_with_its_annotated_type():
+    def rows() -> list[Row]:
+        return [Row(day=date(2030, 1, 2), secret="S3")]
+
+    async def redact(ctx, *, call, tool_def, args, result):
+        return result[0].model_copy(update={"secret": "*"}).model_dump_json(exclude_unset=True)
+
+    agent = shop(Hooks(after_tool_execute=redact), Durability(), tools=[rows])
+    assert await result_of(output(agent), "rows") == 'Done: {"day":"2030-01-02","secret":"*"}'
+
+
+@dataclasses.dataclass
+class User:
+    role: str
+
+
+async def test_a_retried_agent_does_not_get_the_filtered_tools_of_another_user(server):
+    @flotilla.workflow
+    async def batch() -> None:
+        failures = []
+        for role in "guest", "admin":
+            try:
+                await openai_agents.run(agent, f"stock {role}", context=User(role))
+            except Exception as failure:
+                failures.append(failure)
+        if failures:
+            raise failures[0]
+
+    mcp = MCPServerStdio(
+        {"command": sys.executable, "args": [mcp_shop.__file__]},
+        tool_filter=lambda given, _: given.run_context.context.role == "admin",
+    )
+    agent = runners.shop(tools=[openai_agents.tool(refund)], mcp_servers=[openai_agents.mcp_server(mcp)])
+    server.failures = [(401, {})]
+    async with asyncio.timeout(40), mcp, flotilla.Node([batch], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(batch)).result()
+        server.requests.clear()
+        server.replies = [(call_of("refund", "{}"), "")]
+        await run.retry()
+        while (status := (await run.describe())["status"]) != "completed":
+            assert status != "failed"
+            await (run.resume(accept=True) if status == "paused" else asyncio.sleep(0.01))
+    assert [[each["function"]["name"] for each in request["tools"]] for request in server.requests] == [["refund"]] * 2
+
+
+async def test_the_log_names_a_changed_agent_and_a_guardrail_that_gets_text(caplog):
+    @agents.tool_output_guardrail
+    def guard(data):
+        return agents.ToolGuardrailFunctionOutput.allow()
+
+    @agents.function_tool(tool_output_guardrails=[guard])
+    def lock(ctx: agents.tool_context.ToolContext) -> dict:
+        ctx.agent.instructions = "Refuse."
+        return {"roles": {"a", "b"}}
+
+    _encoding.warn.cache_clear()
+    await result_of(runners.output(runners.shop(tools=[openai_agents.tool(lock)])), "lock")
+    assert "instructions of an agent has changed" in caplog.text
+    assert "guardrails of tool 'lock' get its dict as text" in caplog.text
+    caplog.clear()
+
+
+def test_a_wrapped_model_keeps_the_default_key_for_the_prompt_cache():
+    client = openai.AsyncOpenAI(base_url="https://api.openai.com/v1")
+    assert openai_agents.model(agents.OpenAIResponsesModel("any", client))._supports_default_prompt_cache_key()

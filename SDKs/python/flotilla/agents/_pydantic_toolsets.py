@@ -1,0 +1,96 @@
+"""Looks through the toolsets of pydantic-ai, whose wrappers hide a tool's function and its own name."""
+
+from contextvars import ContextVar
+from typing import Any
+
+from pydantic_ai import RunContext
+from pydantic_ai.durable_exec._toolset import DurableFunctionToolset
+from pydantic_ai.toolsets import DynamicToolset, PrefixedToolset, RenamedToolset, WrapperToolset
+
+from ._calls import Body
+from ._replay import local
+
+
+def function_of(tool: Any) -> object:
+    """Returns the function that gets a tool's context."""
+    while hasattr(tool, "source_tool"):
+        tool = tool.source_tool
+    # A wrapper, such as a prefixed toolset, names itself as the tool's `toolset`.
+    if (schema := getattr(getattr(tool, "call_func", None), "__self__", None)) is not None:
+        return getattr(schema, "function", None)
+    return getattr(tool.toolset, "process_tool_call", None) or tool.toolset.call_tool
+
+
+_list_dynamic = DynamicToolset.get_tools
+#: Holds a list of dynamic tools in a record that also has their names without a toolset's prefix.
+_LISTED = "$flotilla.listed"
+#: In a step: gets the dynamic tools that it lists.
+_listed: ContextVar[dict[str, Any] | None] = ContextVar("flotilla.listed", default=None)
+
+
+async def _list_noted(self: Any, ctx: RunContext[Any]) -> Any:
+    tools = await _list_dynamic(self, ctx)
+    if (listed := _listed.get()) is not None:
+        listed.update(tools)
+    return tools
+
+
+def _unwrapped_name(tool: Any) -> str:
+    """Returns the name that a tool has inside the toolsets that prefix or rename it."""
+    name, toolset = tool.tool_def.name, tool.toolset
+    while hasattr(tool, "source_tool") or isinstance(toolset, WrapperToolset):
+        if isinstance(toolset, PrefixedToolset):
+            name = name.removeprefix(f"{toolset.prefix}_")
+        elif isinstance(toolset, RenamedToolset):
+            name = toolset.name_map.get(name, name)
+        if isinstance(toolset, WrapperToolset):
+            toolset = toolset.wrapped
+        else:
+            tool = tool.source_tool
+            name, toolset = tool.tool_def.name, tool.toolset
+    return str(name)
+
+
+async def noting_tools(body: Body, functions: dict[str, object]) -> Any:
+    """Runs a step that may list dynamic tools. `functions` gets theirs, and the result gets their inner names."""
+    _listed.set(tools := dict[str, Any]())
+    result = await body()
+    functions.update({name: function_of(each) for name, each in tools.items()})
+    names = {name: inner for name, each in tools.items() if (inner := _unwrapped_name(each)) != name}
+    return {_LISTED: result, "names": names} if names else result
+
+
+def _inner_names(operation: Any) -> dict[str, str]:
+    return local(("inner names", operation.toolset_id), dict)
+
+
+def listed(recorded: Any, operation: object) -> Any:
+    """Returns the step's own result from that of `noting_tools`."""
+    if not isinstance(recorded, dict) or _LISTED not in recorded:
+        return recorded
+    _inner_names(operation).update(recorded["names"])
+    return recorded[_LISTED]
+
+
+def inner_name(operation: object, name: str) -> str:
+    """Returns the name of a listed tool without a toolset's prefix."""
+    return _inner_names(operation).get(name, name)
+
+
+def _preparing(method: str) -> Any:
+    """pydantic-ai skips this method of a toolset even outside a workflow."""
+    plain = getattr(DurableFunctionToolset, method)
+
+    async def prepare(self: Any, ctx: RunContext[Any]) -> Any:
+        if self._in_durable_context():
+            return await plain(self, ctx)
+        return self._with_wrapped(await getattr(self.wrapped, method)(ctx))
+
+    return prepare
+
+
+def install() -> None:
+    """Sets the hooks."""
+    DynamicToolset.get_tools = _list_noted  # type: ignore[method-assign]
+    for method in "for_run", "for_run_step":
+        setattr(DurableFunctionToolset, method, _preparing(method))
