@@ -16,6 +16,7 @@ import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import _encoding, langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer, approval
+from flotilla.agents._bases import undone
 from shops import events_of, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
@@ -121,7 +122,7 @@ async def test_a_replay_keeps_an_added_key_of_a_changed_member_and_warns_of_an_e
     async with asyncio.timeout(30), flotilla.Node([payments], memory=True) as node:
         (request,) = await events_of(run := await node.start(payments), ApprovalRequest, 1)
         await run.pause()
-        limit, notes = 50, {"first": "", "email": ""}
+        limit, notes = 50, {"first": "", "fax": "", "email": ""}
         await run.resume()
         await answer(run, request.id, True)
         assert await run.result() == [1000, 1, {"last": "a", "fax": "", "email": ""}]
@@ -191,8 +192,8 @@ async def test_a_replay_keeps_a_drawn_id_and_does_not_append_again_to_a_list_tha
 
     @flotilla.workflow(strict=True)
     async def payments() -> None:
-        await ask(account := {"cart": {"id": f"cart-{uuid.uuid4().hex[:8]}"}, "log": log})
-        seen.append(account["cart"]["id"])
+        await ask(account := {"cart": {"id": uuid.uuid4().hex, uuid.uuid4().hex: 1}, "log": log})
+        seen.append(dict(account["cart"]))
         await approval("end")
 
     ask, log, seen = shop("pydantic-ai", pay, "a"), [], []
@@ -203,7 +204,7 @@ async def test_a_replay_keeps_a_drawn_id_and_does_not_append_again_to_a_list_tha
         await answer(run, request.id, True)
         await run.result()
     assert (log, seen) == (["a"], [seen[0]] * 2)
-    assert "cart/'id' of an agent's context differs" in caplog.text
+    assert "cart/'id', cart/" in caplog.text
     caplog.clear()
 
 
@@ -226,3 +227,8 @@ async def test_a_retry_takes_the_failed_attempts_keys_and_items_out_of_members_t
         down.clear()
         await run.retry()
         assert await run.result() == {"notes": {"a": 1, "b": 1}, "log": ["b", "a"]}
+
+
+def test_an_undo_takes_only_its_own_element_out_of_a_set():
+    doubts = []
+    assert (undone("seen", {"x"}, {"a"}, {"a", "b"}, doubts), doubts) == ({"x", "b"}, [])

@@ -51,6 +51,13 @@ async def test_the_options_of_a_dynamic_tool_go_by_its_inner_name(name):
         assert await run.result() == "Done: refunded"
 
 
+async def test_a_dynamic_tool_does_not_take_the_options_of_the_agents_own_tool():
+    dynamic = DynamicToolset(lambda _: FunctionToolset([refund]).prefixed("bank"), id="own")
+    agent = shop(Durability(tools={"refund": ToolOptions(stream=False)}), tools=[refund], toolsets=[dynamic])
+    async with started(output(agent), "bank_refund") as run:
+        assert [each.result for each in await events_of(run, ToolResult)] == ["refunded"]
+
+
 async def test_readers_do_not_see_the_result_of_a_private_tool():
     async with started(output(shop(tools=[Tool(refund, ui_visibility="private")])), "refund") as run:
         assert [each.result for each in await events_of(run, ToolResult)] == [""]

@@ -23,9 +23,9 @@ from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.exceptions import ModelConnectionError, ModelEmptyResponseError
 from pydantic_ai.models import Model
-from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolset
+from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
 
-from ._encoding import Duration, warn
+from ._encoding import Duration
 from ._execution import in_workflow, running
 from ._logging import is_replaying
 from ._messages import awakeable
@@ -58,12 +58,6 @@ _output_schemas: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.output_schem
 def _clock() -> datetime:
     """Stamps messages with the workflow's time, so that they are equal in a replay."""
     return datetime.fromtimestamp(execution.time(), UTC) if (execution := running()) else datetime.now(UTC)
-
-
-def _own_lifecycle(toolset: object) -> str | None:
-    """Returns a method with which the application's class prepares a toolset for a run."""
-    own = [vars(base) for base in type(toolset).__mro__ if not base.__module__.startswith("pydantic_ai")]
-    return next((name for name in ("for_run", "for_run_step", "__aenter__") if any(name in each for each in own)), None)
 
 
 class _Waiter(durable.ExternalEventWaiter):
@@ -123,6 +117,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         self._requires_finish = require_finish_signal
         self._asks, self._approval_timeout = approvals, approval_timeout
         self._is_local, self._functions = in_workflow(), dict[str, object]()
+        self._static_names = set[str]()
 
     @property
     def in_durable_context(self) -> bool:
@@ -135,6 +130,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         )
         backend = Backend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
         backend.tools, backend.functions, backend.is_local = self._tools, self._functions, self._is_local
+        backend.static_names = self._static_names
         return backend
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: Any) -> Any:
@@ -188,13 +184,9 @@ class Durability(durable.BaseDurabilityCapability[Any]):
                 bases = set(type(leaf).__mro__) - {AbstractToolset}
                 if not any(base.__module__.startswith("pydantic_ai") for base in bases):
                     refuse(f"every replay would repeat the calls of {leaf.label}; return it from a DynamicToolset")
-                if isinstance(leaf, DynamicToolset) and not leaf.per_run_step:
-                    warn(
-                        f"a workflow builds {leaf.label} for each step in spite of per_run_step; keep its state in deps"
-                    )
-                if isinstance(leaf, FunctionToolset) and (own := _own_lifecycle(leaf)):
-                    refuse(f"a workflow does not call {own} of {leaf.label}; return it from a DynamicToolset")
+                _pydantic_toolsets.check_lifecycle(leaf)
             functions = [leaf for leaf in leaves if isinstance(leaf, FunctionToolset)]
+            self._static_names.update(*(leaf.tools for leaf in functions))
             outputs = map(output_functions, _output_schemas.get())
             unknown = set(self._tools).difference(*(leaf.tools for leaf in functions), *outputs)
             if unknown and len(functions) == len(leaves):

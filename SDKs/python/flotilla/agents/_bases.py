@@ -72,8 +72,10 @@ def _completed(path: str, base: Any, new: Any, touched: Any, replaced: list[str]
         is_same = touched == _checksum(base) if isinstance(touched, int) else is_unchanged(base, seen)
         replaced += [] if is_same else [path]
         return new
+    # A key that is missing may have become another one, such as a random ID.
+    is_renamed = any(key not in both[0] and repr(key) not in (touched or {}) for key in both[1])
     merged = {}
-    for key in both[1] | both[0]:
+    for key in both[1] if is_renamed else both[1] | both[0]:
         old, item = (each.get(key, MISSING) for each in both)
         merged[key] = _completed(f"{path}/{key!r}", old, item, (touched or {}).get(repr(key)), replaced)
     return _filled(new, merged)
@@ -128,8 +130,10 @@ def undone(path: str, before: Any, after: Any, current: Any, doubts: list[str]) 
     if are_lists and after[: len(before)] == before and current[: len(after)] == after:
         del current[len(before) : len(after)]
         return current
+    if all(isinstance(each, set) for each in (before, after, current)):
+        return fill(current, {}, (current - (after - before)) | (before - after))
     if is_unchanged(after, current):
-        is_alike = isinstance(current, list | set) and type(before) is type(current)
+        is_alike = isinstance(current, list) and type(before) is type(current)
         return fill(current, parts_of(before) or {}, before) if is_alike else before
     doubts.append(path)
     kinds = {type(each) for each in (before, after, current)}

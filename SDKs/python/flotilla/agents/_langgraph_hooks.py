@@ -22,7 +22,6 @@ from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.runnables import RunnableWithFallbacks, RunnableWithMessageHistory
 from langchain_core.runnables.config import ensure_config, var_child_runnable_config
 from langchain_core.runnables.retry import RunnableRetry
-from langchain_core.runnables.utils import gather_with_concurrency
 from langchain_core.tracers.context import _configure_hooks, register_configure_hook
 from langgraph._internal._runnable import RunnableSeq
 from langgraph.checkpoint.memory import InMemorySaver
@@ -32,6 +31,7 @@ from langgraph.pregel._loop import AsyncPregelLoop, PregelLoop
 from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
 from langgraph.types import Command
+from tenacity import RetryError
 
 from .. import _attempts, _loop
 from .._execution import in_workflow, running
@@ -302,15 +302,26 @@ def _config_of_attempt_noted(self: object, config: Any, run_manager: Any, retry_
 _retry_batch = RunnableRetry._abatch
 
 
-async def _retry_each(self: Any, inputs: list[Any], run_manager: Any, config: Any, **kwargs: Any) -> list[Any]:
+async def _retry_in_place(self: Any, inputs: list[Any], run_manager: Any, config: Any, **kwargs: Any) -> list[Any]:
     """LangChain gives a failed input the result of another one if only some succeed in the last attempt."""
     if not in_workflow():
         return await _retry_batch(self, inputs, run_manager, config, **kwargs)
-
-    async def one(place: int) -> Any:
-        return (await _retry_batch(self, [inputs[place]], [run_manager[place]], [config[place]], **kwargs))[0]
-
-    return await gather_with_concurrency(config[0].get("max_concurrency"), *map(one, range(len(inputs))))
+    outputs: dict[int, Any] = {}
+    pending = [*range(len(inputs))]
+    try:
+        async for attempt in self._async_retrying():
+            with attempt:
+                given, configs, managers = (
+                    [each[place] for place in pending] for each in (inputs, config, run_manager)
+                )
+                configs = self._patch_config_list(configs, managers, attempt.retry_state)
+                results = await super(RunnableRetry, self).abatch(given, configs, return_exceptions=True, **kwargs)
+                outputs.update(zip(pending, results, strict=True))
+                if pending := [place for place in pending if isinstance(outputs[place], Exception)]:
+                    raise outputs[pending[0]]
+    except RetryError as error:
+        outputs = dict.fromkeys(pending, error) | outputs
+    return [outputs[place] for place in range(len(inputs))]
 
 
 _prepare_handler = _algo.prepare_node_error_handler_task
@@ -415,7 +426,7 @@ def install() -> None:
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
     Pregel.abulk_update_state = _update_seeded  # type: ignore[method-assign]
     RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]
-    RunnableRetry._abatch = _retry_each  # type: ignore[method-assign]
+    RunnableRetry._abatch = _retry_in_place  # type: ignore[method-assign]
     vars(importlib.import_module("langgraph.pregel._loop"))["prepare_node_error_handler_task"] = _prepare_own_handler
     RunnableWithFallbacks.runnables = property(_alternatives)  # type: ignore[method-assign, assignment]
     for chain in RunnableRetry, RunnableWithFallbacks:

@@ -38,8 +38,8 @@ class Turn:
                 if doubts := failed.undo(applied):
                     required("a tool").doubt(
                         f"tool '{self._tool}' has changed {doubts[0]} of its context before it failed, and later code "
-                        "has changed that too; if you accept, the tool runs again, and a number first loses the "
-                        "difference that the failed attempt had made"
+                        "has changed that too; if you accept, the tool runs again, and that change stays, except "
+                        "that it is subtracted from a number"
                     )
                 has_waited = True
         return has_waited

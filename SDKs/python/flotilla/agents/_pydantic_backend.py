@@ -19,7 +19,7 @@ from .._attempts import current_step
 from .._encoding import warn
 from .._execution import in_workflow
 from .._steps import Step
-from ..errors import InvalidInput, StepFailed, StepTimedOut, Unencodable
+from ..errors import StepFailed, StepTimedOut, Unencodable
 from ._agent_runs import await_callers, current_agent, enclosing_origin, finishing_callers, interrupted
 from ._aliases import copied
 from ._approvals import denial
@@ -167,6 +167,8 @@ def _as_visible(options: Options, name: str, ctx: RunContext[Any]) -> Options:
 class Backend(durable.JournalCallableOperationBackend[Options]):
     tools: Mapping[str, Options]
     functions: dict[str, object]
+    #: Those of the agent's own tools. A dynamic tool with a prefix does not share their options.
+    static_names: set[str]
     #: Whether workflow code has declared the tools, so that they can capture its variables.
     is_local: bool
 
@@ -175,10 +177,8 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
     ) -> object:
         if isinstance(operation_id, durable.ToolsetCallToolId):
             name, is_dynamic = cache_key[0], operation_id.toolset_kind == "dynamic"
-            if name not in self.tools and (inner := inner_name(operation_id, name)) in self.tools:
-                config = self.tools[inner]
-                if config.inline:
-                    raise InvalidInput(f"tool '{inner}' cannot be inline, because its toolset may do I/O")
+            if name not in self.tools and (inner := inner_name(operation_id, name)) not in self.static_names:
+                config = config if (own := self.tools.get(inner, config)).inline else own
             outcome = await self._call_tool(name, cache_key[2], body, config, is_dynamic)
             if (sessions := current_sessions.get()) is not None:
                 sessions.used.add(operation_id.toolset_id)

@@ -8,7 +8,9 @@ from typing import Any
 
 from pydantic import TypeAdapter
 
-from .._encoding import warn
+from .._differences import walk
+from .._guard import allow_io
+from ._calls import refuse
 from ._set_fields import lost_set_fields, with_set_fields
 
 #: In a tool's step: gets what its function has returned.
@@ -20,9 +22,19 @@ def _adapter(annotation: Any) -> TypeAdapter[Any]:
     return TypeAdapter(annotation)
 
 
+def _adapter_of(function: Any) -> TypeAdapter[Any]:
+    return _adapter(typing.get_type_hints(function, include_extras=True)["return"])
+
+
 def _validated(function: Any, plain: object) -> Any:
-    annotation = typing.get_type_hints(function, include_extras=True)["return"]
-    return _adapter(annotation).validate_python(plain, by_name=True)
+    with allow_io():
+        return _adapter_of(function).validate_python(plain, by_name=True)
+
+
+def _is_stable(function: Any, result: object) -> bool:
+    """The order of a set differs between processes, and a time may cease to be in the future."""
+    has_set = any(isinstance(part, set | frozenset) and len(part) > 1 for _, part in walk(result))
+    return not has_set and "'now_op'" not in repr(_adapter_of(function).core_schema)
 
 
 def with_type(function: object, outcome: dict[str, Any]) -> dict[str, Any]:
@@ -30,8 +42,10 @@ def with_type(function: object, outcome: dict[str, Any]) -> dict[str, Any]:
     if outcome["kind"] == "tool_return" and (results := returned.get()):
         with contextlib.suppress(Exception):
             result, plain = results[-1], outcome["result"]
-            if repr(result) != repr(plain) and (back := _validated(function, plain)) == result:
-                return outcome | {"typed": lost_set_fields(result, back)} if type(back) is type(result) else outcome
+            if repr(result) != repr(plain) and _is_stable(function, result):
+                back = _validated(function, plain)
+                if type(back) is type(result) and back == result:
+                    return outcome | {"typed": lost_set_fields(result, back)}
     return outcome
 
 
@@ -43,7 +57,5 @@ def typed(tool: str, function: object, outcome: dict[str, Any]) -> dict[str, Any
     try:
         return plain | {"result": with_set_fields(_validated(function, outcome["result"]), outcome["typed"])}
     except Exception as problem:
-        warn(
-            f"the recorded result of tool '{tool}' stays JSON, because it does not fit its annotation: {problem!r:.200}"
-        )
-        return plain
+        # A hook that has redacted the result would now let its JSON pass.
+        refuse(f"the recorded result of tool '{tool}' does not fit its return annotation: {problem}")

@@ -5,9 +5,10 @@ from typing import Any
 
 from pydantic_ai import RunContext
 from pydantic_ai.durable_exec._toolset import DurableFunctionToolset
-from pydantic_ai.toolsets import DynamicToolset, PrefixedToolset, RenamedToolset, WrapperToolset
+from pydantic_ai.toolsets import DynamicToolset, FunctionToolset, PrefixedToolset, RenamedToolset, WrapperToolset
 
-from ._calls import Body
+from .._encoding import warn
+from ._calls import Body, refuse
 from ._replay import local
 
 
@@ -75,6 +76,22 @@ def listed(recorded: Any, operation: object) -> Any:
 def inner_name(operation: object, name: str) -> str:
     """Returns the name of a listed tool without a toolset's prefix."""
     return _inner_names(operation).get(name, name)
+
+
+def _is_own(value: object) -> bool:
+    return not getattr(value, "__module__", "").startswith("pydantic_ai")
+
+
+def check_lifecycle(toolset: Any) -> None:
+    """Reports how the application's toolset would prepare for a run, which a workflow does not do."""
+    if isinstance(toolset, DynamicToolset) and not toolset.per_run_step and _is_own(toolset.toolset_func):
+        warn(f"a workflow builds {toolset.label} for each step in spite of per_run_step; keep its state in deps")
+    if isinstance(toolset, FunctionToolset):
+        own = {name for base in type(toolset).__mro__ if _is_own(base) for name in vars(base)}
+        for name in sorted(own & {"for_run", "for_run_step"}):
+            refuse(f"a workflow does not call {name} of {toolset.label}; return it from a DynamicToolset")
+        if "__aenter__" in own:
+            warn(f"a workflow does not enter {toolset.label}; enter it around the node, or use a DynamicToolset")
 
 
 def _preparing(method: str) -> Any:
