@@ -1,6 +1,7 @@
 """What a plain tool of LangGraph changes in the state in place, and what callbacks see of it."""
 
 import asyncio
+import dataclasses
 import io
 from typing import Annotated, Any
 
@@ -8,7 +9,7 @@ import pytest
 from langchain.agents import AgentState, create_agent
 from langchain.agents.middleware import AgentMiddleware
 from langchain_core.callbacks import BaseCallbackHandler
-from langchain_core.messages import ToolMessage
+from langchain_core.messages import AIMessage, ToolMessage
 from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import InjectedState, ToolNode, ToolRuntime
 from langgraph.types import Command, RetryPolicy, interrupt
@@ -217,3 +218,67 @@ async def test_a_graphs_events_have_the_start_and_the_end_of_a_plain_tool():
 
     agent = create_agent(chat(), [look])
     assert await result_of(ask, "look") == ["on_tool_start", {"order": "A1"}, "on_tool_end", "seen"]
+
+
+@dataclasses.dataclass
+class User:
+    name: str
+
+
+async def resumed(function, at_most_once=False, **changes):
+    """Returns what a tool gives a node that then interrupts, and is resumed with the changes."""
+
+    async def review(state):
+        call = {"name": function.__name__, "args": {}, "id": "call"}
+        result = await node.ainvoke({**state, "messages": [AIMessage("", tool_calls=[call])]})
+        interrupt("Sure?")
+        return {"data": result["messages"][-1].content}
+
+    def config(user):
+        return {"configurable": {"thread_id": "1", "user": user}}
+
+    async def ask(_):
+        await graph.ainvoke({"messages": [], "data": 1}, config("clerk"), context=User("clerk"))
+        answer = Command(resume=True, update={"data": changes.get("data", 1)})
+        context = User(changes.get("context", "clerk"))
+        return (await graph.ainvoke(answer, config(changes.get("user", "clerk")), context=context))["data"]
+
+    node = ToolNode([tool(function, at_most_once=at_most_once)], handle_tool_errors=False)
+    graph = StateGraph(Replaced, User).add_node(review).add_edge(START, "review").compile(checkpointer())
+    return await result_of(ask)
+
+
+calls = []
+
+
+async def describe(runtime: ToolRuntime[User]) -> str:
+    """Reads all its inputs."""
+    calls.append("describe")
+    return f"{runtime.state['data']} {runtime.context.name} {runtime.config['configurable']['user']}"
+
+
+@pytest.mark.parametrize(
+    ("changes", "result"),
+    [
+        ({}, "1 clerk clerk"),
+        ({"data": 5}, "5 clerk clerk"),
+        ({"context": "boss"}, "1 boss clerk"),
+        ({"user": "boss"}, "1 clerk boss"),
+    ],
+)
+async def test_a_resumed_node_calls_a_tool_again_only_if_its_inputs_have_changed(changes, result):
+    calls.clear()
+    assert (await resumed(describe, **changes), len(calls)) == (result, 1 + bool(changes))
+
+
+async def test_changed_inputs_refuse_an_at_most_once_tool_only_if_it_reads_them():
+    async def pay(runtime: ToolRuntime[User]) -> str:
+        """Pays."""
+        calls.append("pay")
+        return runtime.tool_call_id
+
+    calls.clear()
+    assert await resumed(pay, True, data=5, context="boss", user="boss") == "call"
+    with pytest.raises(flotilla.RunFailed, match="injected argument"):
+        await resumed(describe, True, data=5)
+    assert calls == ["pay", "describe"]

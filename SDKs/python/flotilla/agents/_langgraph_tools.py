@@ -38,6 +38,7 @@ from ._events import ApprovalAnswer, ToolCall, without_iterators
 from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
+from ._langgraph_inputs import inputs_of
 from ._langgraph_nodes import once
 from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
@@ -200,16 +201,22 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
 
         async def result() -> Any:
             # Other injected data make another call, which must not take the place of an at-most-once one.
-            key, detail = (digest(call), identity) if options.at_most_once else (identity, "")
+            inputs = None
+            if (run := run_of(node)) is not None and node["configurable"].get("__pregel_checkpointer"):
+                inputs = inputs_of(run, identity, source, _injected_in(tool_input, call), context, settings_of(config))
+            versioned = f"{identity}:{inputs.version}" if inputs and inputs.version else identity
+            key, detail = (digest(call), versioned) if options.at_most_once else (versioned, "")
             with keeping_changes(node, call.name, identity, source if options.inline else None, context):
                 outcome = await once(config, "tool", key, start, not options.at_most_once, detail, call.name)
             if isinstance(outcome, _Denied):
                 return denied(outcome.answer)
+            if inputs is not None:
+                inputs.has_finished = True
             if options.inline:
                 return outcome
             loaded = load(deepcopy(outcome))
             if edits := outcome.get("edits"):
-                state.merge(call.name, loaded, edits, (run := run_of(node)) and (run.task_id, identity), run)
+                state.merge(call.name, loaded, edits, run and (run.task_id, versioned), run)
             return loaded
 
         if needs_approval and not (
@@ -243,12 +250,16 @@ def _injected(input: Any, call: ToolCall) -> dict[str, str]:
     return {name: data.decode() for name, data in members.items()}
 
 
+def _injected_in(input: Any, call: ToolCall) -> dict[str, Any]:
+    """Returns the arguments that the model has not chosen."""
+    given = input.items() if isinstance(input, dict) else ()
+    return {name: item for name, item in given if isinstance(item, ToolRuntime) or name not in call.arguments}
+
+
 def _states_in(input: Any, call: ToolCall) -> dict[str, Any]:
-    """Returns the state of a runtime and the injected arguments, by their names."""
+    """Returns those, with its state in place of a runtime."""
     return {
-        name: item.state if isinstance(item, ToolRuntime) else item
-        for name, item in (input.items() if isinstance(input, dict) else ())
-        if isinstance(item, ToolRuntime) or name not in call.arguments
+        name: item.state if isinstance(item, ToolRuntime) else item for name, item in _injected_in(input, call).items()
     }
 
 
