@@ -97,6 +97,7 @@ form.onsubmit = async (event) => {
   event.preventDefault();
   form.inert = true;
   await put(`/questions/${crypto.randomUUID()}`, { text: input.value }).finally(() => (form.inert = false));
+  if (log.querySelector(".choice button")) add("tool", "Your message is answered after your decision.");
   form.reset();
   input.focus();
 };
