@@ -76,6 +76,45 @@ async def test_a_delegate_asks_for_approval() -> None:
         assert await handle.result(timeout=30) == "Done: Done: refunded"
 
 
+async def test_a_delegate_whose_approved_tool_fails_does_not_ask_again() -> None:
+    @agents.function_tool(name_override="A1", needs_approval=True, failure_error_function=None)
+    def pay() -> None:
+        raise ConnectionError("down")
+
+    async with started(output(shop(tools=[shop(tools=[tool(pay)]).as_tool("expert", "Asks.")])), "expert") as handle:
+        (request,) = await events_of(handle, ApprovalRequest, 1)
+        await answer(handle, request.id, True)
+        assert "error occurred" in await handle.result(timeout=10)
+        assert len(await events_of(handle, ApprovalRequest)) == 1
+
+
+async def test_a_retry_does_not_change_the_class_of_a_tools_error() -> None:
+    @agents.function_tool(failure_error_function=None)
+    def pay() -> None:
+        raise KeyError
+
+    async def ask(script: str) -> None:
+        with pytest.raises(agents.UserError):
+            await run(shop(tools=[tool(pay, retry=flotilla.Retry(attempts=2))]), script)
+
+    await result_of(ask, "pay")
+
+
+async def test_a_context_may_have_only_the_defaults_of_its_class() -> None:
+    class Counter:
+        total = 0
+
+    @tool
+    def add(ctx: agents.RunContextWrapper[Any]) -> None:
+        ctx.context.total += 1
+
+    async def ask(script: str) -> int:
+        await run(shop(tools=[add]), script, context=(counter := Counter()))
+        return counter.total
+
+    assert await result_of(ask, "add; add") == 2
+
+
 async def test_a_tool_keeps_its_changes_and_the_type_of_its_result_after_an_approval() -> None:
     @tool
     @agents.function_tool(needs_approval=True)

@@ -42,6 +42,7 @@ from .agents._calls import (
 )
 from .agents._connections import guard_connections
 from .agents._decisions import needs_same_approvals
+from .agents._errors import CallFailed
 from .agents._openai_mcp import DURABLE, mcp_server
 from .agents._openai_sessions import DurableSession
 from .agents._openai_tools import USAGE, Invoker
@@ -92,7 +93,9 @@ async def _run_with_approvals(
         try:
             result = await agents.Runner.run(agent, input, run_config=current, **options)
         except agents.UserError as error:
-            if own := next((link for link in causes(error) if isinstance(link, FlotillaError)), None):
+            own = next((link for link in causes(error) if isinstance(link, FlotillaError)), None)
+            # The step's failure only carries the error of a tool with a retry.
+            if own is not None and not isinstance(own.cause, CallFailed):
                 raise own from None
             raise
         if not result.interruptions:
@@ -122,6 +125,9 @@ async def _run_checked(self: AgentRunner, starting_agent: Agent[Any], *args: Any
     try:
         async with agent_run() if in_workflow() else contextlib.nullcontext():
             return await _run(self, starting_agent, *args, **kwargs)
+    except Exception:
+        _openai_tools.forget_interruptions()
+        raise
     finally:
         _first_agent.set(outer)
 

@@ -11,10 +11,12 @@ import re
 import types
 import typing
 from collections.abc import Callable
+from contextvars import ContextVar
 from typing import Any
 
 import agents
 from agents import FunctionTool, Usage
+from agents.agent_tool_state import drop_agent_tool_run_result, get_agent_tool_state_scope
 from agents.function_schema import FuncSchema, function_schema
 from agents.run_internal import (
     tool_execution,
@@ -64,6 +66,8 @@ _STRUCTURED = TypeAdapter[Any](ValidToolOutputPydanticModels | list[ValidToolOut
 _UTC = re.compile(r"TzInfo\((0|UTC)\)|datetime\.timezone\.utc")
 #: A longer result is not recorded a second time with its classes.
 _TEXT_WITH_CLASSES_MAX = 100_000
+#: The context of the running call of an `as_tool` delegate.
+_delegating: ContextVar[ToolContext[Any] | None] = ContextVar("flotilla.delegating", default=None)
 
 
 async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[Any], arguments: str) -> Any:
@@ -87,7 +91,8 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             queue = lock_of(
                 context.context, (call.name, digest(call.arguments)) if start == "step" else None, "timeout"
             )
-    outer = is_guarded.get()
+    outer, outer_call = is_guarded.get(), _delegating.get()
+    _delegating.set(context if function_tool._is_agent_tool and in_workflow() else None)
     is_guarded.set(bool(function_tool.tool_output_guardrails))
     outer_turn.set(queue if queue and start == "step" else None)
     try:
@@ -100,6 +105,13 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
     finally:
         is_guarded.set(outer)
         outer_turn.set(None)
+        _delegating.set(outer_call)
+
+
+def forget_interruptions() -> None:
+    """Follows the failure of a run. The SDK would report the answered approvals of a resumed delegate forever."""
+    if (context := _delegating.get()) is not None and context.tool_call is not None:
+        drop_agent_tool_run_result(context.tool_call, scope_id=get_agent_tool_state_scope(context))
 
 
 class _TimedOut(Exception):
