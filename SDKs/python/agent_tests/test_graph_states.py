@@ -16,8 +16,9 @@ from langgraph.types import Command, RetryPolicy, interrupt
 
 import flotilla
 from flotilla import _encoding
+from flotilla.agents import ApprovalRequest, answer
 from flotilla.langgraph import checkpointer, tool
-from shops import result_of
+from shops import events_of, result_of, started
 from test_langgraph import THREAD, chat
 
 pytestmark = pytest.mark.flotilla
@@ -225,7 +226,7 @@ class User:
     name: str
 
 
-async def resumed(function, at_most_once=False, **changes):
+async def resumed(function, at_most_once=False, needs_approval=False, **changes):
     """Returns what a tool gives a node that then interrupts, and is resumed with the changes."""
 
     async def review(state):
@@ -239,13 +240,19 @@ async def resumed(function, at_most_once=False, **changes):
 
     async def ask(_):
         await graph.ainvoke({"messages": [], "data": 1}, config("clerk"), context=User("clerk"))
-        answer = Command(resume=True, update={"data": changes.get("data", 1)})
+        resume = Command(resume=True, update={"data": changes.get("data", 1)})
         context = User(changes.get("context", "clerk"))
-        return (await graph.ainvoke(answer, config(changes.get("user", "clerk")), context=context))["data"]
+        return (await graph.ainvoke(resume, config(changes.get("user", "clerk")), context=context))["data"]
 
-    node = ToolNode([tool(function, at_most_once=at_most_once)], handle_tool_errors=False)
+    node = ToolNode(
+        [tool(function, at_most_once=at_most_once, needs_approval=needs_approval)], handle_tool_errors=False
+    )
     graph = StateGraph(Replaced, User).add_node(review).add_edge(START, "review").compile(checkpointer())
-    return await result_of(ask)
+    _encoding.warn.cache_clear()
+    async with started(ask) as run:
+        for request in await events_of(run, ApprovalRequest, 1) if needs_approval else ():
+            await answer(run, request.id, True)
+        return await run.result(timeout=30)
 
 
 calls = []
@@ -266,12 +273,34 @@ async def describe(runtime: ToolRuntime[User]) -> str:
         ({"user": "boss"}, "1 clerk boss"),
     ],
 )
-async def test_a_resumed_node_calls_a_tool_again_only_if_its_inputs_have_changed(changes, result):
+async def test_a_resumed_node_calls_a_tool_again_only_if_its_inputs_have_changed(changes, result, caplog):
     calls.clear()
     assert (await resumed(describe, **changes), len(calls)) == (result, 1 + bool(changes))
+    assert ("makes another call" in caplog.text) == bool(changes)
+    caplog.clear()
 
 
-async def test_changed_inputs_refuse_an_at_most_once_tool_only_if_it_reads_them():
+async def test_a_resumed_node_keeps_the_result_of_a_tool_that_does_not_name_the_changed_key(caplog):
+    async def count(runtime: ToolRuntime[User]) -> int:
+        """Counts."""
+        calls.append("count")
+        return len(runtime.state["messages"])
+
+    calls.clear()
+    assert (await resumed(count, data=5), calls) == ("1", ["count"])
+    assert "another 'data' than tool 'count' has got, and keeps its result" in caplog.text
+    caplog.clear()
+
+
+async def test_an_approval_does_not_cover_a_call_with_other_inputs(caplog):
+    calls.clear()
+    with pytest.raises(flotilla.RunFailed, match="injected argument"):
+        await resumed(describe, needs_approval=True, data=5)
+    assert calls == ["describe"]
+    caplog.clear()
+
+
+async def test_changed_inputs_refuse_an_at_most_once_tool_only_if_it_reads_them(caplog):
     async def pay(runtime: ToolRuntime[User]) -> str:
         """Pays."""
         calls.append("pay")
@@ -282,3 +311,4 @@ async def test_changed_inputs_refuse_an_at_most_once_tool_only_if_it_reads_them(
     with pytest.raises(flotilla.RunFailed, match="injected argument"):
         await resumed(describe, True, data=5)
     assert calls == ["pay", "describe"]
+    caplog.clear()

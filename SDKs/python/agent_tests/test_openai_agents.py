@@ -100,7 +100,7 @@ async def test_a_retry_does_not_change_the_class_of_a_tools_error() -> None:
     await result_of(ask, "pay")
 
 
-async def test_a_context_may_have_only_the_defaults_of_its_class() -> None:
+async def test_a_change_of_a_context_with_only_class_defaults_is_refused_with_its_remedy() -> None:
     class Counter:
         total = 0
 
@@ -108,11 +108,8 @@ async def test_a_context_may_have_only_the_defaults_of_its_class() -> None:
     def add(ctx: agents.RunContextWrapper[Any]) -> None:
         ctx.context.total += 1
 
-    async def ask(script: str) -> int:
-        await run(shop(tools=[add]), script, context=(counter := Counter()))
-        return counter.total
-
-    assert await result_of(ask, "add; add") == 2
+    with pytest.raises(flotilla.RunFailed, match="use a dataclass"):
+        await result_of(output(shop(tools=[add]), context=Counter()), "add")
 
 
 async def test_a_tool_keeps_its_changes_and_the_type_of_its_result_after_an_approval() -> None:

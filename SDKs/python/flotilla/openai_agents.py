@@ -125,7 +125,7 @@ async def _run_checked(self: AgentRunner, starting_agent: Agent[Any], *args: Any
     try:
         async with agent_run() if in_workflow() else contextlib.nullcontext():
             return await _run(self, starting_agent, *args, **kwargs)
-    except Exception:
+    except (Exception, asyncio.CancelledError):
         _openai_tools.forget_interruptions()
         raise
     finally:

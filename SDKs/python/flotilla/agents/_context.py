@@ -20,7 +20,7 @@ from pydantic import BaseModel
 from .._decoding import convert, decoder, parse
 from .._differences import walk
 from .._encoding import encode, warn
-from .._equal_values import SCALARS, lost_behaviour
+from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, copied, parts_of
@@ -122,7 +122,6 @@ def _copy(context: Any, names: list[str], has_others: bool = False) -> Any:
         items = [copied(item, shared) if name in names else item for name, item in members.items()]
         return tuple.__new__(type(context), items)
     has_fields = any(not name.startswith("_") for name in inspect.get_annotations(type(context)))
-    has_fields |= any(type(item) in SCALARS for name, item in vars(type(context)).items() if not name.startswith("_"))
     is_blank = not all_members(context) and (has_fields or type(context) is SimpleNamespace)
     if is_client(context) or not (names or has_others or is_blank or isinstance(context, dict)):
         return context
@@ -232,6 +231,7 @@ class Changes:
                         _warn_of_losses(name, value, back)
                         return change | {"withClasses": plain, "moves": moves} | lost_set_fields(value, back)
             remedy = "use values that come back equal from JSON, with classes of a module"
+            remedy = "that context had no members of its own, so use a dataclass" if own is self._context else remedy
             raise Unencodable(
                 f"a tool has changed {name!r} of its context to a value that a replay cannot restore; "
                 + ("that context counts as a client, so use a dataclass" if is_client(own) else remedy)

@@ -10,9 +10,13 @@ from langchain_core.messages import BaseMessage
 from langchain_core.tools.base import _get_runnable_config_param
 from langgraph.prebuilt import ToolRuntime
 
+from .._encoding import warn
 from ._aliases import parts_of
 from ._context import encoded_members, public_members
 from ._replay import local
+
+#: The hashes of values, by their source and their key.
+_Data = dict[tuple[str, object], int]
 
 _ALL = frozenset({"state", "context", "config"})
 #: LangGraph counts these again when it resumes.
@@ -36,10 +40,15 @@ def _used(function: Any, runtimes: list[str]) -> set[str]:
     return used
 
 
-def _data(name: str, state: object) -> dict[str, object]:
-    parts = (parts_of(state) if not isinstance(state, list | set) else None) or {"": state}
-    kept = {f"{name}.{key}": item for key, item in parts.items() if key not in _MANAGED and not _has_messages(item)}
-    return {path: hash(data) for path, data in encoded_members(kept).items()}
+def _words(code: Any) -> set[object]:
+    """Returns the attributes and the texts that a function names."""
+    nested = (_words(each) for each in code.co_consts if inspect.iscode(each))
+    return {*code.co_names, *(each for each in code.co_consts if isinstance(each, str))}.union(*nested)
+
+
+def _data(source: str, members: dict[Any, Any]) -> _Data:
+    kept = {key: item for key, item in members.items() if key not in _MANAGED and not _has_messages(item)}
+    return {(source, key): hash(data) for key, data in encoded_members(kept).items()}
 
 
 def _has_messages(value: object) -> bool:
@@ -51,39 +60,55 @@ class Inputs:
     """What one call has got beside its arguments."""
 
     run: Any
-    data: dict[str, object]
+    data: _Data
     context: object
-    members: dict[str, bytes]
     #: How often the inputs have changed after a finished call.
     version: int = 0
     has_finished: bool = False
 
-    def _differs(self, later: "Inputs") -> bool:
-        if self.data != later.data:
-            return True
-        if later.context is None or later.context is self.context:
-            return False
-        # Tools change the context too.
-        now = encoded_members(public_members(self.context))
-        return any(data not in (self.members.get(name), now.get(name)) for name, data in later.members.items())
+    def changes(self, later: "Inputs") -> list[tuple[str, object]]:
+        """Leaves out what tools have changed in the context, and the missing keys that a checkpoint does not keep."""
+        now = _data("context", public_members(self.context))
+        return [key for key, data in later.data.items() if data not in (self.data.get(key), now.get(key))]
 
 
 def inputs_of(
-    run: Any, identity: str, function: object, injected: dict[str, Any], context: object, settings: dict[str, bytes]
+    run: Any,
+    call: tuple[str, str],
+    function: Any,
+    injected: dict[str, Any],
+    context: object,
+    settings: dict[str, bytes],
 ) -> Inputs:
-    """Precedes a call in a `run` of a node. The caller sets `has_finished`."""
+    """Precedes a call, given by its tool and its identity, in a `run` of a node. The caller sets `has_finished`."""
     used = _used(function, [name for name, item in injected.items() if isinstance(item, ToolRuntime)])
-    data: dict[str, object] = {**settings} if "config" in used else {}
+    data: _Data = {("config", key): hash(item) for key, item in settings.items()} if "config" in used else {}
     for name, item in injected.items():
-        if not isinstance(item, ToolRuntime) or "state" in used:
-            data |= _data(name, item.state if isinstance(item, ToolRuntime) else item)
+        if isinstance(item, ToolRuntime):
+            data |= _data("state", parts_of(item.state) or {}) if "state" in used else {}
+        elif "messages" in (parts := parts_of(item) or {}):
+            data |= _data("state", parts)
+        else:
+            data |= _data("argument", {name: item})
     context = context if "context" in used else None
-    own = Inputs(run, data, context, encoded_members(public_members(context)))
+    own = Inputs(run, data | _data("context", public_members(context)), context)
     known = local(("inputs", run.task_id), dict[str, Inputs])
-    if (earlier := known.get(identity)) is not None:
-        # A retry gets the objects that its first attempt has changed.
-        if earlier.run is run or run.node_attempt > 1 or (earlier.has_finished and not earlier._differs(own)):
+    if (earlier := known.get(call[1])) is not None:
+        # A retry gets the objects that its earlier attempt has changed.
+        if earlier.run is run or (run.node_attempt > 1 and _is_same_start(earlier.run, run)):
             return earlier
-        own.version = earlier.version + earlier.has_finished
-    known[identity] = own
+        changes, code = earlier.changes(own), getattr(inspect.unwrap(function), "__code__", None)
+        read = [key for key in changes if key[0] == "argument" or (code is not None and key[1] in _words(code))]
+        if earlier.has_finished and changes:
+            effect = "makes another call" if read else "keeps its result, because the tool does not name that"
+            warn(f"a node resumes with another {(read or changes)[0][1]!r} than tool '{call[0]}' has got, and {effect}")
+        own.version = earlier.version + (earlier.has_finished and bool(read))
+        own.has_finished = earlier.has_finished and not read
+        own.context = earlier.context if context is None else context
+        own.data = earlier.data | own.data
+    known[call[1]] = own
     return own
+
+
+def _is_same_start(first: Any, second: Any) -> bool:
+    return bool(first.node_first_attempt_time == second.node_first_attempt_time)

@@ -203,9 +203,14 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             # Other injected data make another call, which must not take the place of an at-most-once one.
             inputs = None
             if (run := run_of(node)) is not None and node["configurable"].get("__pregel_checkpointer"):
-                inputs = inputs_of(run, identity, source, _injected_in(tool_input, call), context, settings_of(config))
+                inputs = inputs_of(
+                    run, (call.name, identity), source, _injected_in(tool_input, call), context, settings_of(config)
+                )
             versioned = f"{identity}:{inputs.version}" if inputs and inputs.version else identity
             key, detail = (digest(call), versioned) if options.at_most_once else (versioned, "")
+            if needs_approval and not options.at_most_once:
+                # The approval does not cover another call.
+                key, detail = identity, versioned
             with keeping_changes(node, call.name, identity, source if options.inline else None, context):
                 outcome = await once(config, "tool", key, start, not options.at_most_once, detail, call.name)
             if isinstance(outcome, _Denied):

@@ -2,17 +2,19 @@
 
 import contextlib
 import functools
+import re
 import typing
 from contextvars import ContextVar
 from typing import Any
 
 from pydantic import TypeAdapter
 
-from .._differences import walk
 from .._guard import allow_io
 from ._calls import refuse
 from ._set_fields import lost_set_fields, with_set_fields
 
+#: In a schema. The order of a set differs between processes, a time passes, and a file may go away.
+_UNSTABLE = re.compile(r"'type': '(frozen)?set'|'now_op'|PathType\.validate")
 #: In a tool's step: gets what its function has returned.
 returned: ContextVar[list[object]] = ContextVar("flotilla.returned")
 
@@ -31,10 +33,9 @@ def _validated(function: Any, plain: object) -> Any:
         return _adapter_of(function).validate_python(plain, by_name=True)
 
 
-def _is_stable(function: Any, result: object) -> bool:
-    """The order of a set differs between processes, and a time may cease to be in the future."""
-    has_set = any(isinstance(part, set | frozenset) and len(part) > 1 for _, part in walk(result))
-    return not has_set and "'now_op'" not in repr(_adapter_of(function).core_schema)
+@functools.lru_cache(maxsize=1024)
+def _is_stable(adapter: TypeAdapter[Any]) -> bool:
+    return _UNSTABLE.search(repr(adapter.core_schema)) is None
 
 
 def with_type(function: object, outcome: dict[str, Any]) -> dict[str, Any]:
@@ -42,7 +43,7 @@ def with_type(function: object, outcome: dict[str, Any]) -> dict[str, Any]:
     if outcome["kind"] == "tool_return" and (results := returned.get()):
         with contextlib.suppress(Exception):
             result, plain = results[-1], outcome["result"]
-            if repr(result) != repr(plain) and _is_stable(function, result):
+            if repr(result) != repr(plain) and _is_stable(_adapter_of(function)):
                 back = _validated(function, plain)
                 if type(back) is type(result) and back == result:
                     return outcome | {"typed": lost_set_fields(result, back)}

@@ -91,7 +91,7 @@ def check_lifecycle(toolset: Any) -> None:
         for name in sorted(own & {"for_run", "for_run_step"}):
             refuse(f"a workflow does not call {name} of {toolset.label}; return it from a DynamicToolset")
         if "__aenter__" in own:
-            warn(f"a workflow does not enter {toolset.label}; enter it around the node, or use a DynamicToolset")
+            warn(f"a workflow does not enter {toolset.label}; unless you enter it yourself, use a DynamicToolset")
 
 
 def _preparing(method: str) -> Any:
