@@ -1,5 +1,6 @@
 """LangChain's batches, caches, chunks and error handlers in a workflow."""
 
+import asyncio
 import pickle
 from datetime import date
 
@@ -8,16 +9,17 @@ from langchain.agents import create_agent
 from langchain.agents.middleware import ToolRetryMiddleware
 from langchain_core.caches import InMemoryCache
 from langchain_core.messages import AIMessageChunk, ToolMessage
-from langchain_core.runnables import RunnableLambda
+from langchain_core.runnables import RunnableConfig, RunnableLambda
 from langchain_openai import ChatOpenAI
 from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import ToolRuntime
 from langgraph.types import Command, interrupt
 
 import flotilla
+from flotilla.agents import ApprovalRequest, ToolCall
 from flotilla.langgraph import checkpointer, model, tool
 from model_server import call_of
-from shops import result_of
+from shops import events_of, reason_for_pause, result_of, started
 from test_langgraph import THREAD, chat, output
 
 pytestmark = pytest.mark.flotilla
@@ -98,3 +100,52 @@ async def test_the_error_handler_of_a_node_can_interrupt():
 
     graph = StateGraph(dict).add_node(node, error_handler=handler).add_edge(START, "node").compile(checkpointer())
     assert await result_of(ask) == {"answer": "skip"}
+
+
+async def test_a_streamed_fallback_does_not_repeat_an_at_most_once_tool():
+    @tool(at_most_once=True)
+    async def pay() -> str:
+        """Pays."""
+        ledger.append("pay")
+        return "paid"
+
+    async def fail(_):
+        raise ValueError
+
+    async def ask(_):
+        return [each async for each in (pay | RunnableLambda(fail)).with_fallbacks([pay]).astream({})]
+
+    ledger = []
+    with pytest.raises(flotilla.RunFailed, match="cannot start over"):
+        await result_of(ask)
+    assert ledger == ["pay"]
+
+
+async def test_equal_direct_calls_do_not_swap_the_results_of_their_customers():
+    @tool
+    async def charge(config: RunnableConfig) -> str:
+        """Charges."""
+        return config["configurable"]["customer"]
+
+    @flotilla.workflow
+    async def loop() -> None:
+        for name in order:
+            await charge.ainvoke({}, {"configurable": {"customer": name}})
+        await flotilla.agents.approval("end")
+
+    order = ["ann", "bob"]
+    async with asyncio.timeout(30), flotilla.Node([loop], memory=True) as node:
+        await events_of(run := await node.start(loop), ApprovalRequest, 1)
+        await run.pause()
+        order.reverse()
+        await run.resume()
+        assert "has taken the answer to a later one" in await reason_for_pause(run)
+
+
+async def test_a_set_in_a_direct_call_is_shown_in_one_order():
+    @tool
+    async def tag(names: set[str]) -> None:
+        """Tags."""
+
+    async with started(lambda names: tag.ainvoke({"names": set(names)}), "hgfedcba") as run:
+        assert (await events_of(run, ToolCall))[0].arguments == {"names": list("abcdefgh")}

@@ -161,6 +161,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])
         # A deploy may edit the system prompt of a recorded request. Within one execution, that is another request.
         offered = [getattr(schema, "__name__", schema), kwargs.get("tools"), kwargs.get("tool_choice")]
+        offered += [kwargs.get(name) for name in ("previous_response_id", "conversation")]
+        offered += [[(call["name"], call["args"]) for call in getattr(each, "tool_calls", ())] for each in messages]
         detail = digest([self._get_ls_params(**kwargs).get("ls_model_name"), offered, *map(_content, messages)])
         recorded = await once(ensure_config(), "model", identity, start, detail=detail)
         # The node may change its answer, and then run again.

@@ -313,6 +313,9 @@ class _Model(Model):
         prompt = [self.model, args[0] if args else kwargs.get("system_instructions"), prompts, answers[-1:]]
         schema = kwargs["output_schema"] if "output_schema" in kwargs else args[4]
         prompt += [[each.name for each in tools], schema and schema.name()]
+        prompt += [kwargs.get(name) for name in ("previous_response_id", "conversation_id", "prompt")]
+        prompt += [getattr(each, "vector_store_ids", None) for each in tools]
+        prompt += [getattr(each, "filters", None) for each in tools]
         asker, context = _first_agent.get()
         recorded = await request_model(
             request, self._options, asker, _identity(items), answered, _calls_in, prompt, context

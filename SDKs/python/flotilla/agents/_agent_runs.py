@@ -35,6 +35,8 @@ _enclosing_tools: ContextVar[tuple["_Tool", ...]] = ContextVar("flotilla.tools",
 started_tools: ContextVar[list[asyncio.Task[Any]] | None] = ContextVar("flotilla.started_tools", default=None)
 #: Identifies the model's response and its call that this task starts or asks about. Providers reuse their own IDs.
 origin = ContextVar("flotilla.origin", default="")
+#: Tells a call that no model has made from earlier ones with the same arguments, such as those for other customers.
+own_place = ContextVar("flotilla.own_place", default="")
 
 
 def interrupted(name: str) -> OutcomeUnknown:

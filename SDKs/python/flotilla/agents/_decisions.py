@@ -15,7 +15,7 @@ from .. import _failures
 from .._decoding import parse
 from .._encoding import encode
 from .._execution import required
-from ._agent_runs import AgentRun, current_agent, enclosing_origin, origin, owner
+from ._agent_runs import AgentRun, current_agent, enclosing_origin, origin, own_place, owner
 from ._events import ToolCall
 from ._replay import count, digest, local, retried_failures
 
@@ -85,7 +85,7 @@ class Decisions:
             key=lambda each: (each.call != call, each.owner is not run, len(each.decisions)),
             default=_Open(call, key, run),
         )
-        origin.set(enclosing_origin() if entry.key == key else entry.key)
+        origin.set(enclosing_origin() + own_place.get() if entry.key == key else entry.key)
         recorded = await self._fix(entry, wanted, detail)
         may_differ = not needs_same_approvals.get() and (context is None or not entry.has_siblings)
         if may_differ and wanted == "ask" and recorded[0] in _STARTS:
@@ -94,6 +94,10 @@ class Decisions:
             remedy = "roll back and resume the run, or fork it from the model request that made the call"
             await required("a tool").pause_and_wait(f"{_difference(call, recorded[0], wanted)}; {remedy}")
         return recorded
+
+    def expects(self, call: ToolCall) -> bool:
+        """Whether a model has made a call."""
+        return any(each.call.call_id == call.call_id for each in self._open)
 
     def note_failure(self) -> None:
         """Follows a failed step of the running task's call."""

@@ -8,12 +8,13 @@ import asyncio
 import dataclasses
 import itertools
 from typing import Any
+from uuid import UUID
 
 from .._execution import required
 from ._agent_runs import current_agent
 from ._aliases import parts_of
 from ._captures import captured
-from ._context import encoded_members, public_members
+from ._context import encoded_members, is_client, public_members
 from ._decisions import decisions
 from ._replay import digest, local, retried_failures
 
@@ -148,10 +149,21 @@ def _first(value: object, content: str) -> str:
     return content if parts_of(value) is None else local(("first content", id(value)), lambda: (value, content))[1]
 
 
+def _names(shared: object) -> dict[str, object]:
+    """Returns what may name a customer in an object without JSON. Its other numbers may count its uses."""
+    members = {} if is_client(shared) else public_members(shared)
+    return {
+        str(name): item
+        for name, item in members.items()
+        if isinstance(item, str) or (isinstance(item, int | UUID) and str(name).endswith("id"))
+    }
+
+
 async def place_of(name: str, key: str, prompt: object, context: Any) -> int:
     """Returns the position of an agent's or a node's request among those with its key."""
     members = public_members(context) or {"": context}
     contents = {member: digest(data) for member, data in encoded_members(members).items()}
+    contents |= {name: digest(ids) for name, item in members.items() if name not in contents and (ids := _names(item))}
     firsts = {member: _first(members[member], content) for member, content in contents.items()}
     asker = local(("asker", name), lambda: _Asker(name or "a model"))
     call = _Call(digest(prompt), digest(contents), digest(firsts))

@@ -99,6 +99,15 @@ def without_iterators(value: object) -> object:
     return value
 
 
+def with_sorted_sets(value: object) -> object:
+    """Turns the sets in dicts, lists and tuples into lists, whose order is the same in each process."""
+    if isinstance(value, set | frozenset):
+        return sorted(map(with_sorted_sets, value), key=repr)
+    if type(value) is dict:
+        return {key: with_sorted_sets(item) for key, item in value.items()}
+    return [*map(with_sorted_sets, value)] if isinstance(value, list | tuple) else value
+
+
 def has_large_number(plain: object) -> bool:
     """Whether parsed JSON has a number that the engine refuses to record."""
     if isinstance(plain, dict | list):

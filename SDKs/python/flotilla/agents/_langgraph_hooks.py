@@ -386,6 +386,26 @@ def _as_streamed_agent_run(method: Any) -> Any:
     return stream
 
 
+def _as_streamed_fallback(method: Any) -> Any:
+    async def parts(wrapper: object, inner: Any) -> AsyncIterator[Any]:
+        async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
+            run.wrapper = wrapper
+            while True:
+                with run.entered():
+                    try:
+                        part = await anext(inner)
+                    except StopAsyncIteration:
+                        break
+                yield part
+
+    @functools.wraps(method)
+    def stream(self: object, *args: Any, **kwargs: Any) -> Any:
+        inner = method(self, *args, **kwargs)
+        return parts(self, inner) if in_workflow() else inner
+
+    return stream
+
+
 def _is_importing() -> bool:
     """Whether workflow code imports a module, whose top level runs only once."""
     frames = (frame for frame, _ in traceback.walk_stack(None))
@@ -426,6 +446,7 @@ def install() -> None:
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
     Pregel.abulk_update_state = _update_seeded  # type: ignore[method-assign]
     RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]
+    RunnableWithFallbacks.astream = _as_streamed_fallback(RunnableWithFallbacks.astream)  # type: ignore[method-assign]
     RunnableRetry._abatch = _retry_in_place  # type: ignore[method-assign]
     vars(importlib.import_module("langgraph.pregel._loop"))["prepare_node_error_handler_task"] = _prepare_own_handler
     RunnableWithFallbacks.runnables = property(_alternatives)  # type: ignore[method-assign, assignment]

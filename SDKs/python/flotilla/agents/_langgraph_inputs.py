@@ -12,8 +12,9 @@ from langgraph.prebuilt import ToolRuntime
 
 from .._encoding import warn
 from ._aliases import parts_of
+from ._captures import captured
 from ._context import encoded_members, public_members
-from ._replay import local
+from ._replay import digest, local
 
 #: The hashes of values, by their source and their key.
 _Data = dict[tuple[str, object], int]
@@ -21,13 +22,15 @@ _Data = dict[tuple[str, object], int]
 _ALL = frozenset({"state", "context", "config"})
 #: LangGraph counts these again when it resumes.
 _MANAGED = ("remaining_steps", "is_last_step")
+_MESSAGES_MAX = 4
 
 
 def _used(function: Any, runtimes: list[str]) -> set[str]:
     """Returns what a tool may read of its runtime and its surroundings."""
     if (code := getattr(inspect.unwrap(function), "__code__", None)) is None:
         return set(_ALL)
-    used = {"config"} if _get_runnable_config_param(function) or "get_config" in code.co_names else set()
+    has_config = _get_runnable_config_param(function) or not {"get_config", "ensure_config"}.isdisjoint(code.co_names)
+    used = {"config"} if has_config else set()
     used |= {"context"} if "get_runtime" in code.co_names else set()
     if any(name in code.co_cellvars or name not in code.co_varnames for name in runtimes):
         return used | _ALL
@@ -47,8 +50,14 @@ def _words(code: Any) -> set[object]:
 
 
 def _data(source: str, members: dict[Any, Any]) -> _Data:
-    kept = {key: item for key, item in members.items() if key not in _MANAGED and not _has_messages(item)}
+    kept = {key: _latest(item) if _has_messages(item) else item for key, item in members.items() if key not in _MANAGED}
     return {(source, key): hash(data) for key, data in encoded_members(kept).items()}
+
+
+def _latest(messages: Any) -> object:
+    """Stands for a conversation. A node that runs again draws other IDs."""
+    latest = [each for each in messages[-_MESSAGES_MAX:] if isinstance(each, BaseMessage)]
+    return digest([(str(each.text), [call["args"] for call in getattr(each, "tool_calls", ())]) for each in latest])
 
 
 def _has_messages(value: object) -> bool:
@@ -65,11 +74,14 @@ class Inputs:
     #: How often the inputs have changed after a finished call.
     version: int = 0
     has_finished: bool = False
+    #: The members of the context that have changed since the first call.
+    outputs: set[tuple[str, object]] = dataclasses.field(default_factory=set)
 
     def changes(self, later: "Inputs") -> list[tuple[str, object]]:
         """Leaves out what tools have changed in the context, and the missing keys that a checkpoint does not keep."""
         now = _data("context", public_members(self.context))
-        return [key for key, data in later.data.items() if data not in (self.data.get(key), now.get(key))]
+        later.outputs = self.outputs | {key for key, data in now.items() if data != self.data.get(key)}
+        return [key for key, data in later.data.items() if data != self.data.get(key) and key not in later.outputs]
 
 
 def inputs_of(
@@ -82,15 +94,17 @@ def inputs_of(
 ) -> Inputs:
     """Precedes a call, given by its tool and its identity, in a `run` of a node. The caller sets `has_finished`."""
     used = _used(function, [name for name, item in injected.items() if isinstance(item, ToolRuntime)])
-    data: _Data = {("config", key): hash(item) for key, item in settings.items()} if "config" in used else {}
+    data: _Data = {("config", key): hash(item) for key, item in settings.items()}
+    # Tools of one name may differ only in what they capture, such as a customer.
+    data |= {("argument", key): hash(item) for key, item in captured(function).items() if item.startswith(b'"')}
     for name, item in injected.items():
         if isinstance(item, ToolRuntime):
             data |= _data("state", parts_of(item.state) or {}) if "state" in used else {}
         elif "messages" in (parts := parts_of(item) or {}):
+            used.add("state")
             data |= _data("state", parts)
         else:
             data |= _data("argument", {name: item})
-    context = context if "context" in used else None
     own = Inputs(run, data | _data("context", public_members(context)), context)
     known = local(("inputs", run.task_id), dict[str, Inputs])
     if (earlier := known.get(call[1])) is not None:
@@ -98,7 +112,8 @@ def inputs_of(
         if earlier.run is run or (run.node_attempt > 1 and _is_same_start(earlier.run, run)):
             return earlier
         changes, code = earlier.changes(own), getattr(inspect.unwrap(function), "__code__", None)
-        read = [key for key in changes if key[0] == "argument" or (code is not None and key[1] in _words(code))]
+        words = _words(code) if code is not None else set()
+        read = [key for key in changes if key[0] == "argument" or (key[0] in used and key[1] in words)]
         if earlier.has_finished and changes:
             effect = "makes another call" if read else "keeps its result, because the tool does not name that"
             warn(f"a node resumes with another {(read or changes)[0][1]!r} than tool '{call[0]}' has got, and {effect}")

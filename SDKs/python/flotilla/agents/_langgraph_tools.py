@@ -20,7 +20,7 @@ from .._encoding import Duration
 from .._execution import in_workflow, required
 from ..errors import Rejected, WrongState
 from . import _langgraph_hooks
-from ._agent_runs import started_tools
+from ._agent_runs import enclosing_origin, own_place, started_tools
 from ._aliases import copied
 from ._approvals import approve, denial
 from ._calls import (
@@ -34,7 +34,9 @@ from ._calls import (
 )
 from ._connections import guard_connections
 from ._context import encoded_members, own_context, unchangeable
-from ._events import ApprovalAnswer, ToolCall, without_iterators
+from ._decisions import decisions
+from ._equal_requests import place_of
+from ._events import ApprovalAnswer, ToolCall, with_sorted_sets, without_iterators
 from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
@@ -153,7 +155,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             return await execute(tool_input)
         config = ensure_config(kwargs.get("config"))
         shown = to_jsonable_python(
-            without_iterators(_given(self, tool_input)), bytes_mode="base64", fallback=class_name
+            with_sorted_sets(without_iterators(_given(self, tool_input))), bytes_mode="base64", fallback=class_name
         )
         call = ToolCall(kwargs.get("tool_call_id") or "", self.name, shown)
         node = node_of(config)
@@ -224,12 +226,21 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 state.merge(call.name, loaded, edits, run and (run.task_id, versioned), run)
             return loaded
 
-        if needs_approval and not (
-            answer := await once(config, "approval", identity, lambda _: approve(call, timeout))
-        ):
-            return denied(answer)
-        state = GivenState({} if options.inline else _states_in(tool_input, call))
-        return await (result() if options.inline else with_callbacks(self, tool_input, kwargs, result))
+        outer_place, place = own_place.get(), 0
+        if not decisions().expects(call) and ((settings := settings_of(config)) or context is not None):
+            key = digest([call.name, call.arguments, injected, enclosing_origin()])
+            place = await once(
+                config, "defaults", f"place:{key}", lambda _: place_of(call.name, key, settings, context)
+            )
+        own_place.set(f"#{place}" if place else "")
+        try:
+            asking = functools.partial(approve, call, timeout)
+            if needs_approval and not (answer := await once(config, "approval", identity, lambda _: asking())):
+                return denied(answer)
+            state = GivenState({} if options.inline else _states_in(tool_input, call))
+            return await (result() if options.inline else with_callbacks(self, tool_input, kwargs, result))
+        finally:
+            own_place.set(outer_place)
 
     def _to_args_and_kwargs(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
         positional, named = base._to_args_and_kwargs(self, *args, **kwargs)

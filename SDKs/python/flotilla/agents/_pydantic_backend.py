@@ -24,6 +24,7 @@ from ._agent_runs import await_callers, current_agent, enclosing_origin, finishi
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
+from ._context import encoded_members
 from ._context_locks import Access
 from ._equal_requests import occasion
 from ._events import ToolCall
@@ -37,6 +38,9 @@ from ._writers import access_of, tool_finders
 
 #: pydantic-ai keeps only the text of a tool's timeout, and of an MCP request that got no answer.
 _UNANSWERED = re.compile(r"Timed out after \S+ seconds\.|Request 'tools/call' timed out|Connection closed")
+
+#: These settings name messages that a provider keeps.
+_SERVER_STATE = ("previous_response_id", "conversation_id")
 
 #: Returns the options of the tools of a run's agent.
 OptionsOf = Callable[[RunContext[Any]], Mapping[str, Options]]
@@ -61,11 +65,18 @@ def identity_of(history: list[messages.ModelMessage]) -> str:
 
 
 def _prompt_of(history: list[messages.ModelMessage]) -> list[object]:
-    """Returns the system prompt, and the model's last answer."""
+    """Returns the system prompt, the results that `identity_of` lacks, and the model's last answer."""
     parts = [part for message in history for part in message.parts]
     answers = [each.content for each in parts if isinstance(each, messages.TextPart)]
     prompts = [each.content for each in parts if isinstance(each, messages.SystemPromptPart)]
-    return [prompts, answers[-1:], [getattr(each, "instructions", None) for each in history[-1:]]]
+    results = [each.content for each in parts if isinstance(each, messages.ToolReturnPart)]
+    data = encoded_members(dict(enumerate(each for each in results if not isinstance(each, str))))
+    return [
+        prompts,
+        sorted(data.values()),
+        answers[-1:],
+        [getattr(each, "instructions", None) for each in history[-1:]],
+    ]
 
 
 async def _occasion(name: str, arguments: tuple[Any, ...]) -> object:
@@ -184,9 +195,11 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
                 sessions.used.add(operation_id.toolset_id)
             return outcome
         if isinstance(operation_id, durable.ModelRequestId):
-            agent, (model, history, _, offered, ctx) = name.partition("__model.")[0], cache_key
+            agent, (model, history, settings, offered, ctx) = name.partition("__model.")[0], cache_key
             request, prompt = functools.partial(detached, body), [model, _prompt_of(history)]
             prompt += [offered.output_tools, offered.output_object, [each.name for each in offered.function_tools]]
+            prompt += [item for key, item in (settings or {}).items() if key.endswith(_SERVER_STATE)]
+            prompt += [getattr(each, "file_store_ids", None) for each in offered.native_tools]
             try:
                 return await request_model(
                     request, config, agent, identity_of(history), _answered(history), _calls_in, prompt, ctx.deps
