@@ -114,7 +114,9 @@ def inputs_of(
         changes, code = earlier.changes(own), getattr(inspect.unwrap(function), "__code__", None)
         words = _words(code) if code is not None else set()
         read = [key for key in changes if key[0] == "argument" or (key[0] in used and key[1] in words)]
-        if earlier.has_finished and changes:
+        # The tool has done without an added key.
+        changes = [key for key in changes if key in earlier.data]
+        if earlier.has_finished and (read or changes):
             effect = "makes another call" if read else "keeps its result, because the tool does not name that"
             warn(f"a node resumes with another {(read or changes)[0][1]!r} than tool '{call[0]}' has got, and {effect}")
         own.version = earlier.version + (earlier.has_finished and bool(read))
