@@ -7,6 +7,7 @@ ones. So where it has undone a failure, they match by their details: the model, 
 import asyncio
 import dataclasses
 import itertools
+import re
 from typing import Any
 from uuid import UUID
 
@@ -18,6 +19,7 @@ from ._context import encoded_members, is_client, public_members
 from ._decisions import decisions
 from ._replay import digest, local, retried_failures
 
+_NAME = re.compile(r"(^|_)(id|name|email|user|customer|tenant|account)$")
 _OTHER = "if it is another one, as for the customer whose work is redone"
 _EDITED = "if a deploy, a clock or a random value has caused the difference"
 
@@ -150,13 +152,9 @@ def _first(value: object, content: str) -> str:
 
 
 def _names(shared: object) -> dict[str, object]:
-    """Returns what may name a customer in an object without JSON. Its other numbers may count its uses."""
+    """Returns what may name a customer in an object without JSON. Its other members may change with a restart."""
     members = {} if is_client(shared) else public_members(shared)
-    return {
-        str(name): item
-        for name, item in members.items()
-        if isinstance(item, str) or (isinstance(item, int | UUID) and str(name).endswith("id"))
-    }
+    return {str(k): item for k, item in members.items() if isinstance(item, str | int | UUID) and _NAME.search(str(k))}
 
 
 async def place_of(name: str, key: str, prompt: object, context: Any) -> int:

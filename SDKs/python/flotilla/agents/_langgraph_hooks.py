@@ -396,7 +396,13 @@ def _as_streamed_fallback(method: Any) -> Any:
                         part = await anext(inner)
                     except StopAsyncIteration:
                         break
-                yield part
+                try:
+                    yield part
+                except GeneratorExit:
+                    # A reader that leaves is no failure.
+                    if (execution := running()) is None or execution.is_over:
+                        raise
+                    break
 
     @functools.wraps(method)
     def stream(self: object, *args: Any, **kwargs: Any) -> Any:

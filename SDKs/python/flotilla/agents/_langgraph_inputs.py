@@ -16,8 +16,8 @@ from ._captures import captured
 from ._context import encoded_members, public_members
 from ._replay import digest, local
 
-#: The hashes of values, by their source and their key.
-_Data = dict[tuple[str, object], int]
+#: The hashes of values, by their source and their key. That of a conversation follows its length.
+_Data = dict[tuple[str, object], object]
 
 _ALL = frozenset({"state", "context", "config"})
 #: LangGraph counts these again when it resumes.
@@ -50,8 +50,14 @@ def _words(code: Any) -> set[object]:
 
 
 def _data(source: str, members: dict[Any, Any]) -> _Data:
-    kept = {key: _latest(item) if _has_messages(item) else item for key, item in members.items() if key not in _MANAGED}
-    return {(source, key): hash(data) for key, data in encoded_members(kept).items()}
+    kept = {key: item for key, item in members.items() if key not in _MANAGED and not _has_messages(item)}
+    data: _Data = {(source, key): hash(item) for key, item in encoded_members(kept).items()}
+    return data | {(source, key): (len(item), _latest(item)) for key, item in members.items() if _has_messages(item)}
+
+
+def _has_grown(before: object, after: object) -> bool:
+    """Whether a conversation has got further messages, such as the answer of a reviewer."""
+    return isinstance(before, tuple) and isinstance(after, tuple) and before[0] < after[0]
 
 
 def _latest(messages: Any) -> object:
@@ -96,7 +102,8 @@ def inputs_of(
     used = _used(function, [name for name, item in injected.items() if isinstance(item, ToolRuntime)])
     data: _Data = {("config", key): hash(item) for key, item in settings.items()}
     # Tools of one name may differ only in what they capture, such as a customer.
-    data |= {("argument", key): hash(item) for key, item in captured(function).items() if item.startswith(b'"')}
+    variables = {} if inspect.ismethod(function) else captured(function)
+    data |= {("variable", key): hash(item) for key, item in variables.items() if item.startswith(b'"')}
     for name, item in injected.items():
         if isinstance(item, ToolRuntime):
             data |= _data("state", parts_of(item.state) or {}) if "state" in used else {}
@@ -114,10 +121,11 @@ def inputs_of(
         changes, code = earlier.changes(own), getattr(inspect.unwrap(function), "__code__", None)
         words = _words(code) if code is not None else set()
         read = [key for key in changes if key[0] == "argument" or (key[0] in used and key[1] in words)]
+        read = [key for key in read if not _has_grown(earlier.data.get(key), own.data[key])]
         # The tool has done without an added key.
         changes = [key for key in changes if key in earlier.data]
         if earlier.has_finished and (read or changes):
-            effect = "makes another call" if read else "keeps its result, because the tool does not name that"
+            effect = "makes another call" if read else "keeps its result"
             warn(f"a node resumes with another {(read or changes)[0][1]!r} than tool '{call[0]}' has got, and {effect}")
         own.version = earlier.version + (earlier.has_finished and bool(read))
         own.has_finished = earlier.has_finished and not read

@@ -2,6 +2,7 @@
 
 import dataclasses
 import functools
+import re
 from collections.abc import Callable
 from copy import deepcopy
 from typing import Any
@@ -51,6 +52,8 @@ from ._replay import digest
 from ._tool_threads import has_slot, to_thread
 from ._writers import access_of, tool_finders
 
+#: Names the settings that an operator may rotate before a retry.
+_SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 
 
@@ -227,7 +230,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             return loaded
 
         outer_place, place = own_place.get(), 0
-        if not decisions().expects(call) and ((settings := settings_of(config)) or context is not None):
+        if not decisions().expects(call):
+            settings = {name: data for name, data in settings_of(config).items() if not _SECRET.search(name)}
             key = digest([call.name, call.arguments, injected, enclosing_origin()])
             place = await once(
                 config, "defaults", f"place:{key}", lambda _: place_of(call.name, key, settings, context)
