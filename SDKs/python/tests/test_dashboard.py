@@ -217,6 +217,22 @@ def test_parallel_approvals_are_each_answered_by_their_own_buttons(node: Blockin
     assert not page.texts(".approval")
 
 
+def test_a_request_that_a_fork_has_kept_is_approved(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.paid_refunds, id="forked-refunds")
+    visit(page, run.id)
+    press(page, "Approve", "A1")
+    confirm(page, "Approve")
+    page.sees("pay_back", ".name")
+    eventually(lambda: any(each["name"] == "pay_back" for each in run.describe()["steps"]))
+    fork = run.fork("pay_back", id="fork-of-refunds")
+    visit(page, fork.id)
+    page.sees(fork.id, "h1")
+    press(page, "Approve", "B2")
+    confirm(page, "Approve")
+    fork.result(timeout=30)
+    assert run.describe()["status"] == "running"
+
+
 def test_the_arguments_of_an_approval_are_shown_exactly_and_as_text(node: BlockingNode, page: Browser) -> None:
     arguments = {"cents": 2**63 + 1, "note": runs.MARKUP * 5000, "to": "ann\u202e\u200b\x85\n\U000e0041"}
     node.start(runs.refunds.bind([arguments], f"a:{runs.MARKUP}\u202e"), id="exact")

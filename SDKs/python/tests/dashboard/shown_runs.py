@@ -109,6 +109,20 @@ async def refunds(calls: list[object], tool: str = "refund", timeout: float | No
     return [(answer.approved, answer.reason) for answer in answers]
 
 
+@flotilla.step
+async def pay_back(order: str) -> None:
+    pass
+
+
+@flotilla.workflow
+async def paid_refunds() -> None:
+    async def refund(order: str) -> None:
+        await flotilla.agents.approval("refund", order)
+        await pay_back(order)
+
+    await asyncio.gather(refund("A1"), refund("B2"))
+
+
 @flotilla.workflow
 async def withdrawal() -> None:
     request = asyncio.create_task(flotilla.agents.approval("refund", {"order": "A1"}))
@@ -143,4 +157,4 @@ async def long_talk() -> None:
 
 
 WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown, chat, review]
-WORKFLOWS += [refunds, withdrawal, handled_refund, long_talk]
+WORKFLOWS += [refunds, paid_refunds, withdrawal, handled_refund, long_talk]

@@ -46,8 +46,10 @@ export function approvals(view) {
 }
 
 /// Returns the `approval_request` events by the keys of their checkpoints, and the `problem` of the others once they are not loading.
-function findRequests({ history, values }, open) {
-  const [keys, sought, found] = [new Set(open.map(({ key }) => key)), new Set(), new Map()];
+function findRequests({ history, values }, open, searchesAll = false) {
+  const keys = new Set(open.map(({ key }) => key));
+  const [sought, found] = [new Set(searchesAll ? keys : []), new Map()];
+  if (searchesAll) keys.clear();
   let [unknown, problem] = [0, null];
   for (const event of history.events) {
     if (event.kind !== "checkpoint") continue;
@@ -60,6 +62,8 @@ function findRequests({ history, values }, open) {
     problem ??= record?.problem;
     if ((!record || record.problem) && ++unknown === valuesAtOnce) break;
   }
+  // A fork keeps its source's request, and writes the checkpoint again after it.
+  if (!searchesAll && !unknown && found.size < open.length) return findRequests({ history, values }, open, true);
   if (!unknown && !history.isLoading) problem = history.isWhole ? "the run's stream lacks the request" : "load the rest of the history first";
   return { found, problem };
 }
