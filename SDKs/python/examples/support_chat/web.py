@@ -40,6 +40,7 @@ def create_app(data: str, origins: list[str]) -> FastAPI:
         run = await node.start(support_chat.bind(), id=f"chat-{chat}")
         token = await run.stream_token()
         return {
+            "run": str((await run.describe())["run"]),
             "stream": f"http://{node.http_address}{token.path}?stream={shown.name}&details=1",
             "dashboard": f"http://{node.http_address}/#/run/{run.id}",
         }

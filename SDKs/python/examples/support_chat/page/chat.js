@@ -56,10 +56,12 @@ function retract({ attemptId }) {
   for (const element of [...log.children]) if (element.dataset.attempt === attemptId) element.remove();
 }
 
-let warning;
+let warning, run;
 
 async function follow(after) {
   const addresses = await put("");
+  // A position belongs to one run, and the server may have lost its data.
+  if (addresses.run !== run) [run, after, log.textContent] = [addresses.run, undefined, ""];
   dashboard.href = addresses.dashboard;
   const source = new EventSource(addresses.stream + (after ? `&after=${encodeURIComponent(after)}` : ""));
   for (const [name, apply] of [["message", show], ["retraction", retract]]) {
