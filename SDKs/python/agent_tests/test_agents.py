@@ -2,8 +2,11 @@
 
 import asyncio
 import dataclasses
+import subprocess
 import types
 from datetime import date
+from decimal import Decimal
+from pathlib import Path
 from typing import Any
 
 import httpx
@@ -227,6 +230,14 @@ def test_a_large_group_keeps_a_member_of_each_class_and_counts_the_omitted_ones(
     assert restored.message == "failed (3 more errors are left out)"
 
 
+class Overdrawn(Exception):
+    def __init__(self, left: Decimal) -> None:
+        self.left = left
+
+    def __str__(self) -> str:
+        return f"only {self.left} left"
+
+
 class Refused(Exception):
     def __init__(self, request: object) -> None:
         self.request = request
@@ -241,6 +252,8 @@ class Refused(Exception):
         UnicodeDecodeError("utf-8", b"\xff", 0, 1, "invalid"),
         Refused(types.SimpleNamespace(method="GET")),
         KeyError(2**70 + 1),
+        subprocess.CalledProcessError(1, ["sh", Path("pay.sh")]),
+        Overdrawn(Decimal("12.50")),
     ],
 )
 async def test_an_error_keeps_its_class_and_a_text_that_needs_a_lost_member(problem: Exception) -> None:

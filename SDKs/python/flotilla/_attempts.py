@@ -75,6 +75,8 @@ class Attempt(Work):
     is_blocking = False
     #: Set by an agent's step. It gets the name of each at-most-once step that becomes a plain call inside it.
     check_nested: Callable[[str], None] | None = None
+    #: Precedes each read of the idempotency key.
+    check_key: Callable[[], None] | None = None
     _threads_deadline = 0.0
 
     def __init__(
@@ -338,8 +340,7 @@ class StepContext:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt = attempt
         facts = parse(attempt.facts)
-        #: The same for every attempt of this step. Send it with requests, so that receivers can drop duplicates.
-        self.idempotency_key: str = attempt.key.decode()
+        self._key = attempt.key.decode()
         #: The number of this attempt, from 1.
         self.attempt: int = facts["attempt"]
         #: Increases whenever the run gets a new owner.
@@ -348,6 +349,17 @@ class StepContext:
         self.traceparent: str | None = facts.get("traceparent")
         #: Whether an earlier owner may have run this step without recording its result.
         self.may_be_duplicate: bool = attempt.may_be_duplicate
+
+    @property
+    def idempotency_key(self) -> str:
+        """The same for every attempt of this step. Send it with requests, so that receivers can drop duplicates."""
+        if self._attempt.check_key is not None:
+            self._attempt.check_key()
+        return self._key
+
+    @idempotency_key.setter
+    def idempotency_key(self, key: str) -> None:
+        self._key = key
 
     @property
     def is_cancelled(self) -> bool:

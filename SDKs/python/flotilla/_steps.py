@@ -21,6 +21,7 @@ from ._encoding import Duration, duration, encode, options, present
 from ._execution import Execution, running
 from ._fingerprints import Describer
 from ._loop import Branch
+from ._nested_keys import noted
 from ._records import patched, sleep
 from ._shield import shield
 from ._step_hazards import Hazards
@@ -206,6 +207,9 @@ class Step(Generic[P, R]):
             return recorded
         if self._at_most_once and (outer := current.get()) is not None and outer.check_nested is not None:
             outer.check_nested(self.name)
+        if (outer := current.get()) is not None and outer.check_key is not None:
+            function, self = noted(self.name, self.function, self._is_async), self._copy()
+            self.function = function
         caller = sys._getframe(1).f_globals.get("__name__")
         if caller in _django.CALLERS and not _can_await(sys._getframe(1)):
             function = sys.modules["asgiref.sync"].async_to_sync(self.function) if self._is_async else self.function

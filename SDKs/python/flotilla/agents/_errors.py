@@ -81,13 +81,13 @@ def _describe_invalid(problem: ValidationError) -> dict[str, Any]:
     return {"title": problem.title, "invalid": invalid, "hidesInput": hides_input}
 
 
-def _describe(problem: Exception, body_max: int = _MEMBER_MAX) -> dict[str, Any]:
+def _describe(problem: Exception, text_max: int = _MEMBER_MAX) -> dict[str, Any]:
     if isinstance(problem, ValidationError):
         return _describe_invalid(problem)
     described = {
         "classes": [_name(kind) for kind in type(problem).__mro__ if issubclass(kind, Exception)],
         "args": _small(problem.args, [_cut(str(problem), _MEMBER_MAX)]),
-        "text": well_formed(_cut(str(problem), _TEXT_MAX)),
+        "text": well_formed(_cut(str(problem), max(text_max, _TEXT_MAX))),
         "attributes": {name: _small(item) for name, item in vars(problem).items() if not name.startswith("__")},
     }
     # Retry policies and handlers read the status of an HTTP client's error.
@@ -95,7 +95,7 @@ def _describe(problem: Exception, body_max: int = _MEMBER_MAX) -> dict[str, Any]
         described["status"] = int(status)
         # `text` would download the rest of a streamed response.
         if isinstance(body := getattr(vars(problem)["response"], "_content", None), bytes):
-            described["body"] = _cut(body.decode(errors="replace"), body_max)
+            described["body"] = _cut(body.decode(errors="replace"), text_max)
     if isinstance(problem, OSError):
         members = {name: getattr(problem, name) for name in ("errno", "strerror", "filename", "filename2")}
         described["slots"] = {
@@ -156,9 +156,9 @@ def restore(described: dict[str, Any]) -> Exception:
     for name in described["classes"]:
         with contextlib.suppress(Exception):
             problem = _built(loaded[name], args, described)
-            # Its text may need a member that has not come back.
+            # Its text may need or show a member that has not come back.
             with contextlib.suppress(Exception):
-                if str(problem) or not described["text"]:
+                if str(problem) == described["text"] or "members" in described:
                     return problem
             problem = _built(_printable(loaded[name]), args, described)
             vars(problem)["_text"] = described["text"]

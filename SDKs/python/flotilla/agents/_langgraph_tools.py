@@ -30,6 +30,7 @@ from ._calls import (
     check_no_options,
     check_plain_call,
     mark_blocking,
+    note_plain_call,
     refuse,
     refuse_in_step,
 )
@@ -155,6 +156,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
 
         if not (is_in_workflow := in_workflow()):
             check_options()
+            note_plain_call(self.name, _given(self, tool_input))
             return await execute(tool_input)
         config = ensure_config(kwargs.get("config"))
         shown = to_jsonable_python(

@@ -48,6 +48,7 @@ from ._calls import (
     check_plain_call,
     is_guarded,
     mark_blocking,
+    note_plain_call,
     refuse,
 )
 from ._context import own_context
@@ -209,6 +210,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         invoker = self._inner.on_invoke_tool
         if not in_workflow():
             check_plain_call(self._inner.name, self._options)
+            note_plain_call(self._inner.name, parsed(input))
             return await invoker(ctx, input)
         try:
             return await self._call(ctx, input)

@@ -1,0 +1,53 @@
+"""The idempotency key of calls inside a plain tool."""
+
+import asyncio
+
+import pytest
+
+import flotilla
+from model_server import call_of
+from shops import SHOPS, result_of
+
+pytestmark = pytest.mark.flotilla
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_two_calls_of_a_delegates_tool_cannot_send_one_key(name, server):
+    async def pay(order: str) -> None:
+        sent.append((order, flotilla.current_step().idempotency_key))
+
+    async def delegate() -> str:
+        server.replies = [(call_of("pay", f'{{"order":"{order}"}}'), "") for order in "AB"]
+        for (reply, _), id in zip(server.replies, "ab", strict=True):
+            reply["tool_calls"][0]["id"] = id
+        return await billing("pay")
+
+    billing, sent = SHOPS[name](pay), []
+    with pytest.raises(flotilla.RunFailed, match="would share an idempotency key"):
+        await result_of(SHOPS[name](delegate), "delegate")
+    assert [order for order, _ in sent] == ["A"]
+
+
+@pytest.mark.parametrize("orders", ["AA", "AB"])
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_a_step_inside_a_tool_may_send_its_key_only_for_equal_arguments(orders, is_async):
+    def pay(order: str) -> str:
+        return flotilla.current_step().idempotency_key
+
+    async def pay_async(order: str) -> str:
+        return pay(order)
+
+    @flotilla.step
+    async def mail() -> str:
+        return flotilla.current_step().idempotency_key
+
+    async def settle() -> int:
+        keys = await asyncio.gather(mail(), step(orders[0]), step(orders[1]))
+        return len({*keys, flotilla.current_step().idempotency_key})
+
+    step, ask = flotilla.step(pay_async if is_async else pay), SHOPS["pydantic-ai"](settle)
+    if orders == "AA":
+        assert await result_of(ask, "settle") == "Done: 1"
+    else:
+        with pytest.raises(flotilla.RunFailed, match="would share an idempotency key"):
+            await result_of(ask, "settle")
