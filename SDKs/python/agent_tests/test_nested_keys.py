@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 import flotilla
+from flotilla import _encoding
 from model_server import call_of
 from shops import SHOPS, result_of
 
@@ -12,7 +13,7 @@ pytestmark = pytest.mark.flotilla
 
 
 @pytest.mark.parametrize("name", SHOPS)
-async def test_two_calls_of_a_delegates_tool_cannot_send_one_key(name, server):
+async def test_the_log_names_a_delegates_tool_whose_calls_share_a_key(name, server, caplog):
     async def pay(order: str) -> None:
         sent.append((order, flotilla.current_step().idempotency_key))
 
@@ -23,14 +24,16 @@ async def test_two_calls_of_a_delegates_tool_cannot_send_one_key(name, server):
         return await billing("pay")
 
     billing, sent = SHOPS[name](pay), []
-    with pytest.raises(flotilla.RunFailed, match="would share an idempotency key"):
-        await result_of(SHOPS[name](delegate), "delegate")
-    assert [order for order, _ in sent] == ["A"]
+    _encoding.warn.cache_clear()
+    await result_of(SHOPS[name](delegate), "delegate")
+    assert [order for order, _ in sent] == ["A", "B"]
+    assert "calls of 'pay' with different arguments share the idempotency key" in caplog.text
+    caplog.clear()
 
 
 @pytest.mark.parametrize("orders", ["AA", "AB"])
 @pytest.mark.parametrize("is_async", [False, True])
-async def test_a_step_inside_a_tool_may_send_its_key_only_for_equal_arguments(orders, is_async):
+async def test_the_log_names_a_step_inside_a_tool_that_reads_one_key_for_different_arguments(orders, is_async, caplog):
     def pay(order: str) -> str:
         return flotilla.current_step().idempotency_key
 
@@ -46,8 +49,7 @@ async def test_a_step_inside_a_tool_may_send_its_key_only_for_equal_arguments(or
         return len({*keys, flotilla.current_step().idempotency_key})
 
     step, ask = flotilla.step(pay_async if is_async else pay), SHOPS["pydantic-ai"](settle)
-    if orders == "AA":
-        assert await result_of(ask, "settle") == "Done: 1"
-    else:
-        with pytest.raises(flotilla.RunFailed, match="would share an idempotency key"):
-            await result_of(ask, "settle")
+    _encoding.warn.cache_clear()
+    assert await result_of(ask, "settle") == "Done: 1"
+    assert ("share the idempotency key" in caplog.text) == (orders == "AB")
+    caplog.clear()

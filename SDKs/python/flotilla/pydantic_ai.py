@@ -34,7 +34,7 @@ from ._steps import Retry
 from .agents import MODEL_RETRY, _pydantic_backend, _pydantic_sessions, _pydantic_steps, _pydantic_toolsets, text_writer
 from .agents._agent_runs import agent_run
 from .agents._approvals import approve
-from .agents._calls import Options, check_plain_call, note_plain_call, record, refuse
+from .agents._calls import Options, as_plain_call, check_plain_call, record, refuse
 from .agents._connections import guard_connections
 from .agents._context import own_context, unchangeable
 from .agents._decisions import decisions
@@ -198,9 +198,9 @@ class Durability(durable.BaseDurabilityCapability[Any]):
     ) -> Any:
         if not in_workflow():
             check_plain_call(tool_def.name, self._tools.get(tool_def.name, Options()))
-            note_plain_call(tool_def.name, args)
         try:
-            return await super().wrap_tool_execute(ctx, call=call, tool_def=tool_def, args=args, handler=handler)
+            with contextlib.nullcontext() if in_workflow() else as_plain_call(tool_def.name, args):
+                return await super().wrap_tool_execute(ctx, call=call, tool_def=tool_def, args=args, handler=handler)
         except Denied as denied:
             return ToolDenied(str(denied))
 

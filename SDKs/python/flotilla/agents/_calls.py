@@ -14,7 +14,7 @@ from pydantic_core import to_json
 from .. import _attempts, _error_classes, _failures
 from .._encoding import warn
 from .._execution import required
-from .._nested_keys import nested_call
+from .._nested_keys import NestedCall, nested_call, noting_call
 from .._steps import Retry, Step, step
 from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, Unencodable, WrongState
 from ._agent_runs import UNRECORDED, enclosing_origin, interrupted, noting, origin, proceed, run_tool, unrepeated
@@ -101,24 +101,25 @@ def check_plain_call(name: str, options: Options) -> None:
         refuse_in_step(f"at-most-once tool '{name}' could repeat")
 
 
-def _guard_key() -> None:
-    """In a step: refuses the key to a second nested call of one name with other arguments. A receiver would drop it."""
-    readers: dict[str, str] = {}
+def _watch_key() -> None:
+    """In a step: warns if nested calls of one name read its key with other arguments. They may derive their own."""
+    readers: dict[str, NestedCall] = {}
 
     def check() -> None:
-        if (call := nested_call.get()) is not None and readers.setdefault(call[0], shown := repr(call[1])) != shown:
-            remedy = "give the tool around them inline=True, or read the key there and pass on one for each call"
-            refuse_in_step(f"two calls of '{call[0]}' would share an idempotency key", remedy)
+        if (call := nested_call.get()) is not None and readers.setdefault(call.name, call).differs_from(call):
+            warn(
+                f"calls of '{call.name}' with different arguments share the idempotency key of the step around them, "
+                "so a receiver drops all but the first; add an argument to the key, or give their tool inline=True"
+            )
 
     if (attempt := _attempts.current.get()) is not None and attempt.check_key is None:
         attempt.check_key = check
 
 
-def note_plain_call(name: str, arguments: object) -> None:
-    """Precedes a tool's call outside a workflow, in the task that makes it."""
-    if _attempts.current.get() is not None:
-        _guard_key()
-        nested_call.set((name, arguments))
+def as_plain_call(name: str, arguments: object) -> contextlib.AbstractContextManager[None]:
+    """Encloses a tool's call outside a workflow."""
+    _watch_key()
+    return noting_call(name, arguments)
 
 
 def mark_blocking() -> None:
@@ -134,7 +135,7 @@ def _refuse_nested(name: str) -> None:
 async def _unless_refused(body: Body) -> Any:
     if (attempt := _attempts.current.get()) is not None and not attempt.invocation.at_most_once:
         attempt.check_nested = _refuse_nested
-    _guard_key()
+    _watch_key()
     _refusals.set(refusals := list[WrongState]())
     try:
         return await body()

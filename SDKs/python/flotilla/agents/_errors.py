@@ -81,13 +81,13 @@ def _describe_invalid(problem: ValidationError) -> dict[str, Any]:
     return {"title": problem.title, "invalid": invalid, "hidesInput": hides_input}
 
 
-def _describe(problem: Exception, text_max: int = _MEMBER_MAX) -> dict[str, Any]:
+def _describe(problem: Exception, body_max: int = _MEMBER_MAX) -> dict[str, Any]:
     if isinstance(problem, ValidationError):
         return _describe_invalid(problem)
     described = {
         "classes": [_name(kind) for kind in type(problem).__mro__ if issubclass(kind, Exception)],
         "args": _small(problem.args, [_cut(str(problem), _MEMBER_MAX)]),
-        "text": well_formed(_cut(str(problem), max(text_max, _TEXT_MAX))),
+        "text": well_formed(_cut(str(problem), _TEXT_MAX)),
         "attributes": {name: _small(item) for name, item in vars(problem).items() if not name.startswith("__")},
     }
     # Retry policies and handlers read the status of an HTTP client's error.
@@ -95,7 +95,7 @@ def _describe(problem: Exception, text_max: int = _MEMBER_MAX) -> dict[str, Any]
         described["status"] = int(status)
         # `text` would download the rest of a streamed response.
         if isinstance(body := getattr(vars(problem)["response"], "_content", None), bytes):
-            described["body"] = _cut(body.decode(errors="replace"), text_max)
+            described["body"] = _cut(body.decode(errors="replace"), body_max)
     if isinstance(problem, OSError):
         members = {name: getattr(problem, name) for name in ("errno", "strerror", "filename", "filename2")}
         described["slots"] = {
@@ -136,6 +136,11 @@ def _built(kind: type[Exception], args: list[Any], described: dict[str, Any]) ->
     return problem
 
 
+def _is_text_of(problem: Exception, text: str) -> bool:
+    """Compares the start, because both may have been cut."""
+    return str(problem)[:_TEXT_MAX] == text[:_TEXT_MAX]
+
+
 def restore(described: dict[str, Any]) -> Exception:
     """Returns an exception of the nearest loaded class. Attributes that are not small JSON come back as None."""
     if "invalid" in described:
@@ -158,7 +163,7 @@ def restore(described: dict[str, Any]) -> Exception:
             problem = _built(loaded[name], args, described)
             # Its text may need or show a member that has not come back.
             with contextlib.suppress(Exception):
-                if str(problem) == described["text"] or "members" in described:
+                if _is_text_of(problem, described["text"]) or "members" in described:
                     return problem
             problem = _built(_printable(loaded[name]), args, described)
             vars(problem)["_text"] = described["text"]

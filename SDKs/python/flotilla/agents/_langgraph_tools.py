@@ -26,11 +26,11 @@ from ._aliases import copied
 from ._approvals import approve, denial
 from ._calls import (
     Options,
+    as_plain_call,
     call_tool,
     check_no_options,
     check_plain_call,
     mark_blocking,
-    note_plain_call,
     refuse,
     refuse_in_step,
 )
@@ -156,8 +156,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
 
         if not (is_in_workflow := in_workflow()):
             check_options()
-            note_plain_call(self.name, _given(self, tool_input))
-            return await execute(tool_input)
+            with as_plain_call(self.name, _given(self, tool_input)):
+                return await execute(tool_input)
         config = ensure_config(kwargs.get("config"))
         shown = to_jsonable_python(
             with_sorted_sets(without_iterators(_given(self, tool_input))), bytes_mode="base64", fallback=class_name

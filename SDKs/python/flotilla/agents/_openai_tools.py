@@ -44,11 +44,11 @@ from ._agent_runs import ends_agent
 from ._approvals import denial
 from ._calls import (
     Options,
+    as_plain_call,
     call_tool,
     check_plain_call,
     is_guarded,
     mark_blocking,
-    note_plain_call,
     refuse,
 )
 from ._context import own_context
@@ -210,8 +210,8 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         invoker = self._inner.on_invoke_tool
         if not in_workflow():
             check_plain_call(self._inner.name, self._options)
-            note_plain_call(self._inner.name, parsed(input))
-            return await invoker(ctx, input)
+            with as_plain_call(self._inner.name, input):
+                return await invoker(ctx, input)
         try:
             return await self._call(ctx, input)
         except Exception as error:
