@@ -111,7 +111,8 @@ async def refunds(calls: list[object], tool: str = "refund", timeout: float | No
 
 @flotilla.step
 async def pay_back(order: str) -> None:
-    pass
+    # A fork copies a stream that a step has written.
+    await flotilla.agents.events.emit(flotilla.agents.Text(order))
 
 
 @flotilla.workflow
