@@ -93,7 +93,7 @@ extension WorkflowEngine {
     }
 
     /// The same for checkpoints, whose growth is taken from `room`.
-    /// - Returns: nil if they no longer fit.
+    /// - Returns: nil if their growth exceeds `room`.
     private func readdressed(
         _ checkpoints: [ForkArchive.Series], of source: Run, for fork: ForkRun, room: Int
     ) throws -> (series: [ForkArchive.Series], room: Int)? {
