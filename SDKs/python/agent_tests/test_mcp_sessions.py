@@ -74,3 +74,15 @@ async def test_a_waiting_run_does_not_share_its_session():
     async with asyncio.timeout(40), flotilla.Node([support], memory=True) as node:
         await events_of(await node.start(support, "stock; refund"), ApprovalRequest, 1)
         assert await counts_in(await (await node.start(support, "stock")).result()) == [1]
+
+
+@pytest.mark.parametrize("script", ["stock", "stock; refund"])
+async def test_a_node_closes_after_the_servers_of_its_runs(script, server):
+    @flotilla.workflow
+    async def support() -> str:
+        return await ask(script)
+
+    ask = counting_shop()
+    async with asyncio.timeout(40), flotilla.Node([support], memory=True) as node:
+        await events_of(await node.start(support), ApprovalRequest, 1)
+    assert not os.path.exists(f"/proc/{re.findall(r'1@([0-9]+)', str(server.requests[-1]))[0]}")

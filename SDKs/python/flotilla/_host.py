@@ -31,6 +31,7 @@ Definition = Workflow[Any, Any] | Object[Any] | Service
 _TRACEBACKS_MAX = 100
 # An async step that has timed out is logged if its cleanup takes longer.
 _CLEANUP_SECONDS = 5.0
+_CLOSERS_SECONDS = 10.0
 _GONE = _failures.describe(Unavailable("the run has stopped on this node"))
 
 
@@ -61,6 +62,8 @@ class Host(Connection):
         self.witness = Witness()
         self.works: dict[int, Work] = {}
         self.has_new_tasks = False
+        #: The tasks that close a resource of an execution once their event is set, such as an MCP session.
+        self.closers: dict[asyncio.Task[None], asyncio.Event] = {}
         #: Tells the forked child of a step from the step, without a system call before each one.
         self.process = os.getpid()
         #: The tracebacks of the runs that failed here most recently, by workflow ID.
@@ -193,6 +196,14 @@ class Host(Connection):
         # A flush right behind the new tasks saves a quick step one iteration of the loop.
         expects, self.has_new_tasks = self.has_new_tasks, False
         return expects
+
+    async def stop(self) -> None:
+        """Also waits for the `closers`, which the end of the loop would interrupt."""
+        await super().stop()
+        for end in self.closers.values():
+            end.set()
+        if self.closers:
+            await asyncio.wait(self.closers, timeout=_CLOSERS_SECONDS)
 
     def did_begin_stop(self) -> None:
         self.threads.decline_waiting()

@@ -14,12 +14,12 @@ from pydantic_ai.durable_exec import _base
 from pydantic_ai.durable_exec._toolset import toolset_for_unit
 
 from .._encoding import warn
+from .._execution import required
 from .._guard import allow_io
+from .._host import Host
 
 _METHOD_NOT_FOUND = -32601
 _PING_SECONDS = 2
-#: The loop holds its tasks only weakly.
-_exits = set[asyncio.Task[None]]()
 
 
 def _can_be_private(toolset: Any) -> bool:
@@ -46,10 +46,11 @@ def _private(toolset: Any) -> Any:
 class _Hold:
     """Keeps an entered toolset open."""
 
-    def __init__(self, toolset: Any) -> None:
+    def __init__(self, toolset: Any, host: Host) -> None:
         self.toolset, self._loop, self._end = toolset, asyncio.get_running_loop(), asyncio.Event()
-        _exits.add(task := self._loop.create_task(self._exit_at_end(), context=contextvars.Context()))
-        task.add_done_callback(_exits.discard)
+        task = self._loop.create_task(self._exit_at_end(), context=contextvars.Context())
+        host.closers[task] = self._end
+        task.add_done_callback(host.closers.pop)
 
     async def _exit_at_end(self) -> None:
         try:
@@ -83,6 +84,7 @@ class Sessions:
     """Those of one run of an agent, by the IDs of their toolsets."""
 
     def __init__(self) -> None:
+        self._host = required("an agent").host
         self._holds: dict[str, _Hold] = {}
         self._locks: dict[str, asyncio.Lock] = {}
         self._is_closed = False
@@ -97,7 +99,7 @@ class Sessions:
                     return await hold.toolset.__aenter__()
                 self._holds.pop(toolset.id).release()
             await (own := _private(await toolset.for_run(ctx))).__aenter__()
-            hold = self._holds[toolset.id] = _Hold(own)
+            hold = self._holds[toolset.id] = _Hold(own, self._host)
             try:
                 await own.__aenter__()
             finally:
