@@ -10,6 +10,7 @@ import agents
 import pydantic_ai
 import pytest
 from langchain.agents import create_agent
+from langchain_core.runnables import RunnableConfig
 from langgraph.prebuilt import ToolRuntime
 from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
 
@@ -352,3 +353,43 @@ async def test_a_deploy_that_adds_a_customer_before_recorded_ones_pauses_the_run
         await run.resume()
         assert "has taken the answer" in await reason_for_pause(run)
     assert batch.sent == ["bob", "cy"]
+
+
+async def refuse_pauses(batch: Batch, reason: str) -> None:
+    batch.settle = lambda run, _: Batch.settle(batch, run, False)
+    with pytest.raises(AssertionError, match=reason):
+        await batch.retried()
+    assert batch.sent == ["bob", "cy"]
+
+
+@pytest.mark.parametrize("setting", ["customer_key", "api_key"])
+async def test_a_direct_call_does_not_take_the_result_for_another_key(setting):
+    @langgraph.tool
+    async def send(config: RunnableConfig) -> str:
+        """Sends."""
+        return await batch.deliver(config["configurable"][setting])
+
+    batch = Batch("langgraph")
+    batch.outages = [ConnectionError()]
+    batch.ask = lambda _, customer: send.ainvoke({}, {"configurable": {setting: customer.name}})
+    if setting == "api_key":
+        await refuse_pauses(batch, "another api_key")
+    else:
+        assert await batch.retried() == SERVED
+
+
+async def test_a_request_does_not_take_the_answer_for_another_object_without_json():
+    class Account:
+        def __init__(self, handle: str) -> None:
+            self.handle = handle
+
+    @dataclasses.dataclass
+    class Wrapper:
+        account: Account
+        name = property(lambda self: self.account.handle)
+        log = property(lambda self: [])
+
+    batch = Batch("pydantic-ai")
+    batch.outages = [ConnectionError()]
+    batch.ask = lambda script, customer: Batch.ask(batch, script, Wrapper(Account(customer.name)))
+    await refuse_pauses(batch, "another account.handle")

@@ -15,11 +15,12 @@ from .._execution import required
 from ._agent_runs import current_agent
 from ._aliases import parts_of
 from ._captures import captured
-from ._context import encoded_members, is_client, public_members
+from ._context import all_members, encoded_members, is_client, public_members
 from ._decisions import decisions
 from ._replay import digest, local, retried_failures
 
 _NAME = re.compile(r"(^|_)(id|name|email|user|customer|tenant|account)$")
+_NAMES_MAX = 5
 _OTHER = "if it is another one, as for the customer whose work is redone"
 _EDITED = "if a deploy, a clock or a random value has caused the difference"
 
@@ -31,6 +32,8 @@ class _Call:
     context: str = ""
     #: The same, with the first content of its members. Agents may change what they share with later ones.
     first_context: str = ""
+    #: Stands for values that may name a customer, but may also be rotated, or change with a restart.
+    hints: str = ""
     #: How many retries the run had had.
     retries: int = dataclasses.field(default_factory=lambda: len(retried_failures()))
     time: float = dataclasses.field(default_factory=lambda: required("an agent").time())
@@ -76,10 +79,22 @@ class _Asker:
         has_same_context = call.has_context_of(recorded)
         if self.has_edited_context or (self.has_edited_prompt and has_same_context):
             return True
-        if place or self.unique is None or self.unique.retries <= recorded.retries:
+        if self.unique is None or not self.has_own_messages(recorded, place):
             return False
-        # The redone work had messages of its own, so this request is hardly a part of it, unless it has that context.
+        # This request is hardly a part of the redone work, unless it has that context.
         return has_same_context or not call.has_context_of(self.unique)
+
+    def has_own_messages(self, recorded: _Call, place: int) -> bool:
+        """Whether the work that a retry has redone before a record had other messages."""
+        return not place and self.unique is not None and self.unique.retries > recorded.retries
+
+    def doubt_hints(self, names: list[str], recorded: _Call, place: int) -> None:
+        if not self.has_own_messages(recorded, place):
+            required("an agent").doubt(
+                f"after a retry, a call of '{self.name}' would get the outcome of a recorded one with another "
+                f"{' or '.join(names[:_NAMES_MAX]) or 'context'}; that is wrong if it belongs to another customer, "
+                "so fork the run, and keep the customer's ID in the context"
+            )
 
     def doubt(self, action: str, right: str, wrong: str) -> None:
         required("an agent").doubt(
@@ -97,7 +112,7 @@ class _Places:
         #: The details of the records that requests with other details have taken.
         self._given_away = set[tuple[str, str]]()
 
-    async def take(self, call: _Call) -> int:
+    async def take(self, call: _Call, hinted: list[str]) -> int:
         async with self._lock:
             passed: list[int] = []
             try:
@@ -105,6 +120,8 @@ class _Places:
             finally:
                 self._skipped = passed + self._skipped
         self._asker.note_match(call, recorded)
+        if call.hints != recorded.hints and call.is_delayed(recorded):
+            self._asker.doubt_hints(hinted, recorded, place)
         if call.details in self._given_away and recorded.details != call.details:
             await required("an agent").pause_and_wait(
                 f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages; "
@@ -151,21 +168,26 @@ def _first(value: object, content: str) -> str:
     return content if parts_of(value) is None else local(("first content", id(value)), lambda: (value, content))[1]
 
 
-def _names(shared: object) -> dict[str, object]:
-    """Returns what may name a customer in an object without JSON. Its other members may change with a restart."""
-    members = {} if is_client(shared) else public_members(shared)
-    return {str(k): item for k, item in members.items() if isinstance(item, str | int | UUID) and _NAME.search(str(k))}
+def _scalars(shared: object) -> dict[str, object]:
+    """Returns what may name a customer in an object without JSON."""
+    return {str(name): item for name, item in all_members(shared).items() if isinstance(item, str | int | UUID)}
 
 
-async def place_of(name: str, key: str, prompt: object, context: Any) -> int:
+async def place_of(name: str, key: str, prompt: object, context: Any, secrets: dict[str, bytes] | None = None) -> int:
     """Returns the position of an agent's or a node's request among those with its key."""
     members = public_members(context) or {"": context}
     contents = {member: digest(data) for member, data in encoded_members(members).items()}
-    contents |= {name: digest(ids) for name, item in members.items() if name not in contents and (ids := _names(item))}
+    hints = dict[str, object](secrets or {})
+    for member, item in members.items():
+        if member not in contents and not is_client(item):
+            scalars = _scalars(item)
+            if ids := {each: value for each, value in scalars.items() if _NAME.search(each) and each[0] != "_"}:
+                contents[member] = digest(ids)
+            hints |= {f"{member}.{each}": value for each, value in scalars.items() if each not in ids}
     firsts = {member: _first(members[member], content) for member, content in contents.items()}
     asker = local(("asker", name), lambda: _Asker(name or "a model"))
-    call = _Call(digest(prompt), digest(contents), digest(firsts))
-    return await local(("places", key), lambda: _Places(asker, key)).take(call)
+    call = _Call(digest(prompt), digest(contents), digest(firsts), digest(hints) if hints else "")
+    return await local(("places", key), lambda: _Places(asker, key)).take(call, [*hints])
 
 
 async def occasion(asker: str, key: str, context: object) -> object:

@@ -54,7 +54,7 @@ from ._tool_threads import has_slot, to_thread
 from ._writers import access_of, tool_finders
 
 #: Names the settings that an operator may rotate before a retry.
-_SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
+_SECRET = re.compile(r"(api|access|private)[-_]?key|token$|secret|password|credential", re.IGNORECASE)
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 
 
@@ -233,10 +233,11 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
 
         outer_place, place = own_place.get(), 0
         if not decisions().expects(call):
-            settings = {name: data for name, data in settings_of(config).items() if not _SECRET.search(name)}
+            settings = settings_of(config)
+            secrets = {name: settings.pop(name) for name in [*settings] if _SECRET.search(str(name))}
             key = digest([call.name, call.arguments, injected, enclosing_origin()])
             place = await once(
-                config, "defaults", f"place:{key}", lambda _: place_of(call.name, key, settings, context)
+                config, "defaults", f"place:{key}", lambda _: place_of(call.name, key, settings, context, secrets)
             )
         own_place.set(f"#{place}" if place else "")
         try:
