@@ -9,7 +9,7 @@ from langchain.agents import create_agent
 from langchain.agents.middleware import ToolRetryMiddleware
 from langchain_core.caches import InMemoryCache
 from langchain_core.messages import AIMessageChunk, ToolMessage
-from langchain_core.runnables import RunnableConfig, RunnableLambda
+from langchain_core.runnables import RunnableConfig, RunnableLambda, RunnableParallel
 from langchain_openai import ChatOpenAI
 from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import ToolRuntime
@@ -149,3 +149,30 @@ async def test_a_set_in_a_direct_call_is_shown_in_one_order():
 
     async with started(lambda names: tag.ainvoke({"names": set(names)}), "hgfedcba") as run:
         assert (await events_of(run, ToolCall))[0].arguments == {"names": list("abcdefgh")}
+
+
+async def test_a_failed_parallel_branch_waits_for_the_tool_of_another(caplog):
+    @tool(at_most_once=True)
+    async def pay() -> None:
+        """Pays."""
+        has_started.set()
+        await asyncio.sleep(0.2)
+        ledger.append("paid")
+
+    @flotilla.step
+    async def check() -> None:
+        await has_started.wait()
+
+    async def fail(_):
+        await check()
+        raise LookupError
+
+    @flotilla.workflow
+    async def shop() -> None:
+        await RunnableParallel(paid=pay, checked=fail).ainvoke({})
+
+    has_started, ledger = asyncio.Event(), []
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (await node.start(shop)).result()
+        assert ledger == ["paid"]

@@ -28,6 +28,7 @@ from .agents import (
     _langgraph_hooks,
     _langgraph_ids,
     _langgraph_outputs,
+    _langgraph_saver,
     _langgraph_tools,
     text_writer,
 )
@@ -62,7 +63,7 @@ _langgraph_tools.install()
 
 def checkpointer() -> InMemorySaver:
     """Returns the checkpointer for `interrupt` and threads. Each run has its own state, which a replay rebuilds."""
-    return _langgraph_hooks.Saver()
+    return _langgraph_saver.Saver()
 
 
 # Models

@@ -19,24 +19,22 @@ from contextvars import ContextVar
 from typing import Any
 
 from langchain_core.callbacks import BaseCallbackHandler
-from langchain_core.runnables import RunnableWithFallbacks, RunnableWithMessageHistory
+from langchain_core.runnables import RunnableWithMessageHistory
 from langchain_core.runnables.config import ensure_config, var_child_runnable_config
-from langchain_core.runnables.retry import RunnableRetry
 from langchain_core.tracers.context import _configure_hooks, register_configure_hook
 from langgraph._internal._runnable import RunnableSeq
-from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
 from langgraph.pregel import Pregel, _algo, _retry
 from langgraph.pregel._loop import AsyncPregelLoop, PregelLoop
 from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
 from langgraph.types import Command
-from tenacity import RetryError
 
 from .. import _attempts, _loop
 from .._execution import in_workflow, running
 from ..errors import WrongState
-from ._agent_runs import AgentRun, agent_run, ends_agent, proceed, start_over
+from . import _langgraph_chains
+from ._agent_runs import AgentRun, ends_agent, proceed
 from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
 from ._langgraph_answers import answers_of
@@ -50,71 +48,15 @@ from ._langgraph_repeats import (
     failed_tasks,
     interrupted_tasks,
     node_of,
-    note_checkpoint,
     outer_nodes,
     run_of,
     running_node,
 )
-from ._replay import local, stable_id
+from ._langgraph_saver import Saver, requests_of, withdraw
+from ._replay import stable_id
 
 #: The key in the metadata of wrapped models and tools.
 DURABLE = "flotilla_durable"
-
-
-class Saver(InMemorySaver):
-    """Keeps the checkpoints of each execution apart, so that a replay starts without any."""
-
-    def __init__(self) -> None:
-        # LangGraph makes shallow copies of a saver, which share this key.
-        self._key = object()
-        super().__init__()
-
-    def __getattribute__(self, name: str) -> Any:
-        if name in _SAVED and in_workflow():
-            return getattr(local(self._key, InMemorySaver), name)
-        return super().__getattribute__(name)
-
-    def get_tuple(self, config: Any) -> Any:
-        return super().get_tuple(config) if _is_saved(config) else None
-
-    def put(self, config: Any, checkpoint: Any, metadata: Any, new_versions: Any) -> Any:
-        if in_workflow():
-            note_checkpoint(config, metadata.get("source"))
-            if metadata.get("source") != "loop" and not config["configurable"].get("checkpoint_ns"):
-                # New input or a new state replaces the interrupted tasks.
-                requests = _requests(config, self)
-                _withdraw(requests, *(each for each in requests if each in interrupted_tasks()))
-        return super().put(config, checkpoint, metadata, new_versions) if _is_saved(config) else config
-
-    def put_writes(self, config: Any, *args: Any, **kwargs: Any) -> None:
-        if _is_saved(config):
-            super().put_writes(config, *args, **kwargs)
-
-
-def _requests(config: Any, saver: object = None) -> dict[str, Requests]:
-    """Returns the approvals of a thread's unfinished tasks."""
-    key = getattr(saver or config["configurable"].get("__pregel_checkpointer"), "_key", None)
-    return local(("requests", key, str(config["configurable"].get("thread_id"))), dict)
-
-
-def _withdraw(by_task: dict[str, Requests], *tasks: str) -> None:
-    """A `ToolNode` does not cancel its other calls if one fails, interrupts or hands off."""
-    for task in tasks:
-        if requests := by_task.pop(task, None):
-            requests.withdraw()
-
-
-def _is_saved(config: Any) -> bool:
-    """In a step, all runs would share the threads of the process. A graph that only inherits the saver needs none."""
-    if in_workflow() or _attempts.current.get() is None:
-        return True
-    if not config["configurable"].get("checkpoint_ns"):
-        refuse_in_step("the workflow's checkpointer cannot keep threads")
-        return True
-    return False
-
-
-_SAVED = frozenset(vars(InMemorySaver())) - {"serde", "stack"}
 
 
 class _Guard(BaseCallbackHandler):
@@ -187,7 +129,7 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
             answers_of(task.id).note_interrupt(task.writes, exception)
             interrupt_ids().note(task.input, exception.args[0])
         else:
-            _withdraw(_requests(task.config), task.id)
+            withdraw(requests_of(task.config), task.id)
     _commit(self, task, exception)
 
 
@@ -230,7 +172,7 @@ def _in_node(config: Any) -> Iterator[None]:
     asking: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
     if in_workflow() and config and "configurable" in config and (run := run_of(config)):
         running_node.set(config)
-        if (own := _requests(config).setdefault(run.task_id, Requests())) not in holders:
+        if (own := requests_of(config).setdefault(run.task_id, Requests())) not in holders:
             enclosing_requests.set((*holders, own))
         if SCRATCHPAD in config["configurable"] and (outer is None or run_of(outer) is not run):
             answers_of(run.task_id).attach(config["configurable"])
@@ -290,40 +232,6 @@ def _prepare_retry_checked(config: Any) -> Any:
     return _prepare_retry(config)
 
 
-_config_of_attempt = RunnableRetry._patch_config
-
-
-def _config_of_attempt_noted(self: object, config: Any, run_manager: Any, retry_state: Any) -> Any:
-    if in_workflow() and retry_state.attempt_number > 1:
-        start_over(self)
-    return _config_of_attempt(config, run_manager, retry_state)
-
-
-_retry_batch = RunnableRetry._abatch
-
-
-async def _retry_in_place(self: Any, inputs: list[Any], run_manager: Any, config: Any, **kwargs: Any) -> list[Any]:
-    """LangChain gives a failed input the result of another one if only some succeed in the last attempt."""
-    if not in_workflow():
-        return await _retry_batch(self, inputs, run_manager, config, **kwargs)
-    outputs: dict[int, Any] = {}
-    pending = [*range(len(inputs))]
-    try:
-        async for attempt in self._async_retrying():
-            with attempt:
-                given, configs, managers = (
-                    [each[place] for place in pending] for each in (inputs, config, run_manager)
-                )
-                configs = self._patch_config_list(configs, managers, attempt.retry_state)
-                results = await super(RunnableRetry, self).abatch(given, configs, return_exceptions=True, **kwargs)
-                outputs.update(zip(pending, results, strict=True))
-                if pending := [place for place in pending if isinstance(outputs[place], Exception)]:
-                    raise outputs[pending[0]]
-    except RetryError as error:
-        outputs = dict.fromkeys(pending, error) | outputs
-    return [outputs[place] for place in range(len(inputs))]
-
-
 _prepare_handler = _algo.prepare_node_error_handler_task
 
 
@@ -336,29 +244,11 @@ def _prepare_own_handler(*args: Any, **kwargs: Any) -> Any:
     return task
 
 
-def _alternatives(self: Any) -> Iterator[Any]:
-    yield self.runnable
-    for each in self.fallbacks:
-        if in_workflow():
-            start_over(self)
-        yield each
-
-
 async def _back_off(seconds: float) -> None:
     """Retry middleware also catches the errors that end its agent."""
     if in_workflow():
         proceed()
     await asyncio.sleep(seconds)
-
-
-def _as_agent_run(method: Any) -> Any:
-    @functools.wraps(method)
-    async def invoke(*args: Any, **kwargs: Any) -> Any:
-        wrapper = args[0] if method.__name__ == "ainvoke" else None
-        async with agent_run(wrapper) if in_workflow() else contextlib.nullcontext():
-            return await method(*args, **kwargs)
-
-    return invoke
 
 
 def _as_streamed_agent_run(method: Any) -> Any:
@@ -382,32 +272,6 @@ def _as_streamed_agent_run(method: Any) -> Any:
     @functools.wraps(method)
     def stream(*args: Any, **kwargs: Any) -> Any:
         return parts(method(*args, **kwargs)) if in_workflow() else method(*args, **kwargs)
-
-    return stream
-
-
-def _as_streamed_fallback(method: Any) -> Any:
-    async def parts(wrapper: object, inner: Any) -> AsyncIterator[Any]:
-        async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
-            run.wrapper = wrapper
-            while True:
-                with run.entered():
-                    try:
-                        part = await anext(inner)
-                    except StopAsyncIteration:
-                        break
-                try:
-                    yield part
-                except GeneratorExit:
-                    # A reader that leaves is no failure.
-                    if (execution := running()) is None or execution.is_over:
-                        raise
-                    break
-
-    @functools.wraps(method)
-    def stream(self: object, *args: Any, **kwargs: Any) -> Any:
-        inner = method(self, *args, **kwargs)
-        return parts(self, inner) if in_workflow() else inner
 
     return stream
 
@@ -451,14 +315,8 @@ def install() -> None:
     PregelRunner.commit = _commit_noted  # type: ignore[method-assign]
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
     Pregel.abulk_update_state = _update_seeded  # type: ignore[method-assign]
-    RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]
-    RunnableWithFallbacks.astream = _as_streamed_fallback(RunnableWithFallbacks.astream)  # type: ignore[method-assign]
-    RunnableRetry._abatch = _retry_in_place  # type: ignore[method-assign]
     vars(importlib.import_module("langgraph.pregel._loop"))["prepare_node_error_handler_task"] = _prepare_own_handler
-    RunnableWithFallbacks.runnables = property(_alternatives)  # type: ignore[method-assign, assignment]
-    for chain in RunnableRetry, RunnableWithFallbacks:
-        for name in "ainvoke", "abatch":
-            setattr(chain, name, _as_agent_run(getattr(chain, name)))
+    _langgraph_chains.install()
     vars(_retry).update(_should_retry_on=_should_retry_checked, time=_Overlay(time, monotonic=_monotonic))
     vars(_retry).update(_reset_interrupt_counter=_prepare_retry_checked, _arun_with_timeout=_run_timed_noted)
     # Other stores do I/O, which is refused anyway.

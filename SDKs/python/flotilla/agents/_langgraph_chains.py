@@ -1,0 +1,111 @@
+"""Gives the retries, fallbacks and parallel branches of LangChain the rules of an agent's run."""
+
+import contextlib
+import functools
+from collections.abc import AsyncIterator, Iterator
+from typing import Any
+
+from langchain_core.runnables import RunnableParallel, RunnableWithFallbacks
+from langchain_core.runnables.retry import RunnableRetry
+from tenacity import RetryError
+
+from .._execution import in_workflow, running
+from ._agent_runs import AgentRun, agent_run, current_agent, start_over
+
+_config_of_attempt = RunnableRetry._patch_config
+
+
+def _config_of_attempt_noted(self: object, config: Any, run_manager: Any, retry_state: Any) -> Any:
+    if in_workflow() and retry_state.attempt_number > 1:
+        start_over(self)
+    return _config_of_attempt(config, run_manager, retry_state)
+
+
+_retry_batch = RunnableRetry._abatch
+
+
+async def _retry_in_place(self: Any, inputs: list[Any], run_manager: Any, config: Any, **kwargs: Any) -> list[Any]:
+    """LangChain gives a failed input the result of another one if only some succeed in the last attempt."""
+    if not in_workflow():
+        return await _retry_batch(self, inputs, run_manager, config, **kwargs)
+    outputs: dict[int, Any] = {}
+    pending = [*range(len(inputs))]
+    try:
+        async for attempt in self._async_retrying():
+            with attempt:
+                given, configs, managers = (
+                    [each[place] for place in pending] for each in (inputs, config, run_manager)
+                )
+                configs = self._patch_config_list(configs, managers, attempt.retry_state)
+                results = await super(RunnableRetry, self).abatch(given, configs, return_exceptions=True, **kwargs)
+                outputs.update(zip(pending, results, strict=True))
+                if pending := [place for place in pending if isinstance(outputs[place], Exception)]:
+                    raise outputs[pending[0]]
+    except RetryError as error:
+        outputs = dict.fromkeys(pending, error) | outputs
+    return [outputs[place] for place in range(len(inputs))]
+
+
+def _alternatives(self: Any) -> Iterator[Any]:
+    yield self.runnable
+    for each in self.fallbacks:
+        if in_workflow():
+            start_over(self)
+        yield each
+
+
+def _as_agent_run(method: Any) -> Any:
+    @functools.wraps(method)
+    async def invoke(*args: Any, **kwargs: Any) -> Any:
+        wrapper = args[0] if method.__name__ == "ainvoke" else None
+        async with agent_run(wrapper) if in_workflow() else contextlib.nullcontext():
+            return await method(*args, **kwargs)
+
+    return invoke
+
+
+def _as_streamed_fallback(method: Any) -> Any:
+    async def parts(wrapper: object, inner: Any) -> AsyncIterator[Any]:
+        async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
+            run.wrapper = wrapper
+            while True:
+                with run.entered():
+                    try:
+                        part = await anext(inner)
+                    except StopAsyncIteration:
+                        break
+                try:
+                    yield part
+                except GeneratorExit:
+                    # A reader that leaves is no failure.
+                    if (execution := running()) is None or execution.is_over:
+                        raise
+                    break
+
+    @functools.wraps(method)
+    def stream(self: object, *args: Any, **kwargs: Any) -> Any:
+        inner = method(self, *args, **kwargs)
+        return parts(self, inner) if in_workflow() else inner
+
+    return stream
+
+
+_invoke_parallel = RunnableParallel.ainvoke
+
+
+async def _parallel_as_agent_run(*args: Any, **kwargs: Any) -> Any:
+    """Outside an agent, nothing else would wait for the tools of the other branches after a failure."""
+    async with agent_run() if in_workflow() and current_agent() is None else contextlib.nullcontext():
+        return await _invoke_parallel(*args, **kwargs)
+
+
+def install() -> None:
+    """Sets the hooks."""
+    RunnableParallel.ainvoke = _parallel_as_agent_run  # type: ignore[method-assign]
+    RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]
+    RunnableWithFallbacks.astream = _as_streamed_fallback(RunnableWithFallbacks.astream)  # type: ignore[method-assign]
+    RunnableRetry._abatch = _retry_in_place  # type: ignore[method-assign]
+    RunnableWithFallbacks.runnables = property(_alternatives)  # type: ignore[method-assign, assignment]
+    for chain in RunnableRetry, RunnableWithFallbacks:
+        for name in "ainvoke", "abatch":
+            setattr(chain, name, _as_agent_run(getattr(chain, name)))
