@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import enum
 import subprocess
 import types
 from datetime import date
@@ -266,3 +267,41 @@ async def test_an_error_keeps_its_class_and_a_text_that_needs_a_lost_member(prob
         return str(caught.value)
 
     assert str(problem) in await result_of(ask)
+
+
+class Reason(enum.IntEnum):
+    FUNDS = 51
+
+
+@dataclasses.dataclass
+class Item:
+    price: Decimal
+
+
+@pytest.mark.parametrize(
+    "value", [Reason.FUNDS, b"\xffno", Decimal("12.50"), date(2030, 1, 2), Path("a"), Item(Decimal(1)), (1, "a"), {1}]
+)
+async def test_an_error_keeps_the_types_of_its_attributes_and_arguments(value: object) -> None:
+    async def body() -> None:
+        raise Overdrawn(value)
+
+    async def ask(_: str) -> str:
+        with pytest.raises(Overdrawn) as caught:
+            await record("read", body, Options())
+        return repr([caught.value.left, *caught.value.args])
+
+    assert await result_of(ask) == repr([value, value])
+
+
+@pytest.mark.parametrize("count", [3, 40])
+async def test_an_error_with_many_long_texts_keeps_its_class(count: int) -> None:
+    async def body() -> None:
+        vars(problem := LookupError("😀" * 5_000)).update({f"text{n}": "😀" * 5_000 for n in range(count)}, code=7)
+        raise problem
+
+    async def ask(_: str) -> int:
+        with pytest.raises(LookupError, match=r"😀\.\.\. \(\d+ more characters") as caught:
+            await record("read", body, Options())
+        return caught.value.code
+
+    assert await result_of(ask) == 7

@@ -14,9 +14,12 @@ from pydantic_core import PydanticCustomError, ValidationError
 
 from .._equal_values import SCALARS
 from .._error_classes import error
+from ._error_values import typed_form, typed_value
 from ._events import has_large_number, well_formed
 
-_MEMBER_MAX = 4_000
+#: The characters of each value. An error takes the first size at which it fits, or the engine would drop its class.
+_MEMBER_SIZES = (4_000, 1_000, 200, 50)
+_BYTES_MAX = 42_000
 _TEXT_MAX = 1_000
 _GROUP_MAX = 10
 _INVALID_MAX = 12_000
@@ -29,8 +32,11 @@ class CallFailed(Exception):
     """The recorded form of the exception that it is raised from."""
 
     def __init__(self, problem: Exception, changes: dict[str, Any], response: str) -> None:
-        super().__init__(_cut(f"{type(problem).__name__}: {problem}", _MEMBER_MAX))
-        self.raised, self.response = _describe(problem), response
+        for size in _MEMBER_SIZES:
+            super().__init__(_cut(f"{type(problem).__name__}: {problem}", size))
+            self.raised, self.response = _describe(problem, size), response
+            if len(json.dumps([self.args, self.raised], ensure_ascii=False).encode(errors="replace")) <= _BYTES_MAX:
+                break
         #: None stands for changes that are too large for a failure.
         self.changes = changes if len(json.dumps(changes)) <= _CHANGES_MAX else None
 
@@ -50,13 +56,11 @@ def _cut(text: str, size: int) -> str:
     return text if len(text) <= size else f"{text[:size]}... ({len(text) - size} more characters)"
 
 
-def _small(value: object, default: object = None) -> Any:
+def _small(value: object, size: int, default: object = None) -> Any:
     with contextlib.suppress(TypeError, ValueError):
-        if len(text := json.dumps(value, allow_nan=False)) <= _MEMBER_MAX and not has_large_number(
-            plain := json.loads(text)
-        ):
+        if len(text := json.dumps(value, allow_nan=False)) <= size and not has_large_number(plain := json.loads(text)):
             return well_formed(plain)
-    return _cut(value, _MEMBER_MAX) if isinstance(value, str) else default
+    return well_formed(_cut(value, size)) if isinstance(value, str) else default
 
 
 def _shown_input(given: object, is_hidden: bool) -> object:
@@ -64,7 +68,7 @@ def _shown_input(given: object, is_hidden: bool) -> object:
     placeholder = f"<{type(given).__name__}>"
     if is_hidden or type(given) not in SCALARS:
         return placeholder
-    return _cut(given, _INPUT_MAX) if isinstance(given, str) else _small(given, placeholder)
+    return _cut(given, _INPUT_MAX) if isinstance(given, str) else _small(given, _TEXT_MAX, placeholder)
 
 
 def _describe_invalid(problem: ValidationError) -> dict[str, Any]:
@@ -81,39 +85,43 @@ def _describe_invalid(problem: ValidationError) -> dict[str, Any]:
     return {"title": problem.title, "invalid": invalid, "hidesInput": hides_input}
 
 
-def _describe(problem: Exception, body_max: int = _MEMBER_MAX) -> dict[str, Any]:
+def _describe(problem: Exception, size: int, body_max: int | None = None) -> dict[str, Any]:
     if isinstance(problem, ValidationError):
         return _describe_invalid(problem)
-    described = {
+    attributes = {name: item for name, item in vars(problem).items() if not name.startswith("__")}
+    described: dict[str, Any] = {
         "classes": [_name(kind) for kind in type(problem).__mro__ if issubclass(kind, Exception)],
-        "args": _small(problem.args, [_cut(str(problem), _MEMBER_MAX)]),
-        "text": well_formed(_cut(str(problem), _TEXT_MAX)),
-        "attributes": {name: _small(item) for name, item in vars(problem).items() if not name.startswith("__")},
+        "args": _small(problem.args, size, [well_formed(_cut(str(problem), size))]),
+        "text": well_formed(_cut(str(problem), min(size, _TEXT_MAX))),
+        "attributes": {name: _small(item, size) for name, item in attributes.items()},
+        "typed": {name: form for name, item in attributes.items() if (form := typed_form(item, size))},
     }
+    if any(forms := [typed_form(each, size) for each in problem.args]):
+        described |= {"args": [_small(each, size, _cut(str(each), size)) for each in problem.args], "typedArgs": forms}
     # Retry policies and handlers read the status of an HTTP client's error.
     if isinstance(status := getattr(vars(problem).get("response"), "status_code", None), int):
         described["status"] = int(status)
         # `text` would download the rest of a streamed response.
         if isinstance(body := getattr(vars(problem)["response"], "_content", None), bytes):
-            described["body"] = _cut(body.decode(errors="replace"), body_max)
+            described["body"] = _cut(body.decode(errors="replace"), body_max or size)
     if isinstance(problem, OSError):
         members = {name: getattr(problem, name) for name in ("errno", "strerror", "filename", "filename2")}
         described["slots"] = {
-            name: _small(os.fsdecode(item) if isinstance(item, bytes | os.PathLike) else item)
+            name: _small(os.fsdecode(item) if isinstance(item, bytes | os.PathLike) else item, size)
             for name, item in members.items()
             if item is not None
         }
     if isinstance(problem, ExceptionGroup):
-        described |= _describe_members(problem)
+        described |= _describe_members(problem, size)
     return described
 
 
-def _describe_members(group: ExceptionGroup[Exception]) -> dict[str, Any]:
+def _describe_members(group: ExceptionGroup[Exception], size: int) -> dict[str, Any]:
     """Prefers the first member of each class, because `except*` matches on those."""
     firsts = {type(each): place for place, each in reversed([*enumerate(group.exceptions)])}
     places = sorted(range(len(group.exceptions)), key=lambda place: place not in firsts.values())
     omitted = f" ({len(places) - _GROUP_MAX} more errors are left out)" if len(places) > _GROUP_MAX else ""
-    members = [_describe(group.exceptions[place], _MEMBER_MAX // _GROUP_MAX) for place in sorted(places[:_GROUP_MAX])]
+    members = [_describe(group.exceptions[place], size, size // _GROUP_MAX) for place in sorted(places[:_GROUP_MAX])]
     return {"args": [group.message + omitted], "members": members}
 
 
@@ -126,7 +134,8 @@ def _printable(kind: type[Exception]) -> type[Exception]:
 def _built(kind: type[Exception], args: list[Any], described: dict[str, Any]) -> Exception:
     problem = kind.__new__(kind, *args)
     problem.args = tuple(args)
-    vars(problem).update(described["attributes"])
+    for name, item in described["attributes"].items():
+        vars(problem)[name] = typed_value(described["typed"].get(name), item)
     if "status" in described:
         vars(problem)["response"] = response = SimpleNamespace(status_code=described["status"], headers={})
         if (body := described.get("body")) is not None:
@@ -142,7 +151,7 @@ def _is_text_of(problem: Exception, text: str) -> bool:
 
 
 def restore(described: dict[str, Any]) -> Exception:
-    """Returns an exception of the nearest loaded class. Attributes that are not small JSON come back as None."""
+    """Returns an exception of the nearest loaded class. Large attributes and other objects come back as None."""
     if "invalid" in described:
         return ValidationError.from_exception_data(
             described["title"],
@@ -156,6 +165,8 @@ def restore(described: dict[str, Any]) -> Exception:
     for kind in classes:
         classes += kind.__subclasses__()
     loaded, args = {_name(kind): kind for kind in classes}, described["args"]
+    if "typedArgs" in described:
+        args = [*map(typed_value, described["typedArgs"], args)]
     if "members" in described:
         args = [*args, [*map(restore, described["members"])]]
     for name in described["classes"]:
