@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 import flotilla
-from flotilla import _encoding
 from model_server import call_of
 from shops import SHOPS, result_of
 
@@ -13,7 +12,7 @@ pytestmark = pytest.mark.flotilla
 
 
 @pytest.mark.parametrize("name", SHOPS)
-async def test_the_log_names_a_delegates_tool_whose_calls_share_a_key(name, server, caplog):
+async def test_two_calls_of_a_delegates_tool_cannot_send_one_key(name, server):
     async def pay(order: str) -> None:
         sent.append((order, flotilla.current_step().idempotency_key))
 
@@ -24,16 +23,14 @@ async def test_the_log_names_a_delegates_tool_whose_calls_share_a_key(name, serv
         return await billing("pay")
 
     billing, sent = SHOPS[name](pay), []
-    _encoding.warn.cache_clear()
-    await result_of(SHOPS[name](delegate), "delegate")
-    assert [order for order, _ in sent] == ["A", "B"]
-    assert "calls of 'pay' with different arguments share the idempotency key" in caplog.text
-    caplog.clear()
+    with pytest.raises(flotilla.RunFailed, match="'pay' with different arguments would share one idempotency key"):
+        await result_of(SHOPS[name](delegate), "delegate")
+    assert [order for order, _ in sent] == ["A"]
 
 
 @pytest.mark.parametrize("orders", ["AA", "AB"])
 @pytest.mark.parametrize("is_async", [False, True])
-async def test_the_log_names_a_step_inside_a_tool_that_reads_one_key_for_different_arguments(orders, is_async, caplog):
+async def test_a_step_inside_a_tool_may_send_its_key_only_for_equal_arguments(orders, is_async):
     def pay(order: str) -> str:
         return flotilla.current_step().idempotency_key
 
@@ -49,7 +46,21 @@ async def test_the_log_names_a_step_inside_a_tool_that_reads_one_key_for_differe
         return len({*keys, flotilla.current_step().idempotency_key})
 
     step, ask = flotilla.step(pay_async if is_async else pay), SHOPS["pydantic-ai"](settle)
-    _encoding.warn.cache_clear()
-    assert await result_of(ask, "settle") == "Done: 1"
-    assert ("share the idempotency key" in caplog.text) == (orders == "AB")
-    caplog.clear()
+    if orders == "AA":
+        assert await result_of(ask, "settle") == "Done: 1"
+    else:
+        with pytest.raises(flotilla.RunFailed, match="would share one idempotency key"):
+            await result_of(ask, "settle")
+
+
+@pytest.mark.parametrize("is_inline", [False, True])
+async def test_both_remedies_give_each_call_its_own_key(is_inline):
+    @flotilla.step
+    async def pay(order: str, key: str | None) -> str:
+        return key or flotilla.current_step().idempotency_key
+
+    async def settle() -> int:
+        key = None if is_inline else flotilla.current_step().idempotency_key
+        return len({await pay(order, key and f"{key}:{order}") for order in "AB"})
+
+    assert await result_of(SHOPS["pydantic-ai"](settle, inline=is_inline), "settle") == "Done: 2"

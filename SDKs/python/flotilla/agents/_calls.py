@@ -101,15 +101,15 @@ def check_plain_call(name: str, options: Options) -> None:
         refuse_in_step(f"at-most-once tool '{name}' could repeat")
 
 
-def _watch_key() -> None:
-    """In a step: warns if nested calls of one name read its key with other arguments. They may derive their own."""
+def _guard_key() -> None:
+    """In a step: refuses its key to a second nested call of one name with other arguments. A receiver would drop it."""
     readers: dict[str, NestedCall] = {}
 
     def check() -> None:
         if (call := nested_call.get()) is not None and readers.setdefault(call.name, call).differs_from(call):
-            warn(
-                f"calls of '{call.name}' with different arguments share the idempotency key of the step around them, "
-                "so a receiver drops all but the first; add an argument to the key, or give their tool inline=True"
+            refuse_in_step(
+                f"calls of '{call.name}' with different arguments would share one idempotency key",
+                "give the tool around them inline=True, or read the key in that tool and derive one for each call",
             )
 
     if (attempt := _attempts.current.get()) is not None and attempt.check_key is None:
@@ -118,7 +118,7 @@ def _watch_key() -> None:
 
 def as_plain_call(name: str, arguments: object) -> contextlib.AbstractContextManager[None]:
     """Encloses a tool's call outside a workflow."""
-    _watch_key()
+    _guard_key()
     return noting_call(name, arguments)
 
 
@@ -135,7 +135,7 @@ def _refuse_nested(name: str) -> None:
 async def _unless_refused(body: Body) -> Any:
     if (attempt := _attempts.current.get()) is not None and not attempt.invocation.at_most_once:
         attempt.check_nested = _refuse_nested
-    _watch_key()
+    _guard_key()
     _refusals.set(refusals := list[WrongState]())
     try:
         return await body()
