@@ -273,13 +273,8 @@ class Reason(enum.IntEnum):
     FUNDS = 51
 
 
-@dataclasses.dataclass
-class Item:
-    price: Decimal
-
-
 @pytest.mark.parametrize(
-    "value", [Reason.FUNDS, b"\xffno", Decimal("12.50"), date(2030, 1, 2), Path("a"), Item(Decimal(1)), (1, "a"), {1}]
+    "value", [Reason.FUNDS, b"\xffno", Decimal("12.50"), date(2030, 1, 2), Path("a"), (1, "a"), {1}]
 )
 async def test_an_error_keeps_the_types_of_its_attributes_and_arguments(value: object) -> None:
     async def body() -> None:

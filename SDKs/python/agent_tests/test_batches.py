@@ -372,10 +372,23 @@ async def test_a_direct_call_does_not_take_the_result_for_another_key(setting):
     batch = Batch("langgraph")
     batch.outages = [ConnectionError()]
     batch.ask = lambda _, customer: send.ainvoke({}, {"configurable": {setting: customer.name}})
-    if setting == "api_key":
-        await refuse_pauses(batch, "another api_key")
-    else:
-        assert await batch.retried() == SERVED
+    await refuse_pauses(batch, f"another {setting}")
+
+
+@pytest.mark.parametrize("fails", ["tool", "step"])
+async def test_a_key_that_is_rotated_before_a_retry_repeats_nothing(fails):
+    @langgraph.tool
+    async def send(config: RunnableConfig) -> str:
+        """Sends."""
+        if fails == "tool" and [config["configurable"][name] for name in ("customer", "stripe_key")] == ["ann", "old"]:
+            raise PermissionError
+        return await batch.deliver(config["configurable"]["customer"])
+
+    batch, settings = Batch("langgraph"), {"stripe_key": "old"}
+    batch.outages = [ConnectionError()] if fails == "step" else []
+    batch.ask = lambda _, customer: send.ainvoke({}, {"configurable": settings | {"customer": customer.name}})
+    assert await batch.retried(repair=lambda: settings.update(stripe_key="new")) == SERVED
+    assert any("was rotated" in each for each in batch.pauses) == (fails == "step")
 
 
 async def test_a_request_does_not_take_the_answer_for_another_object_without_json():

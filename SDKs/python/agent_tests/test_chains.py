@@ -151,7 +151,8 @@ async def test_a_set_in_a_direct_call_is_shown_in_one_order():
         assert (await events_of(run, ToolCall))[0].arguments == {"names": list("abcdefgh")}
 
 
-async def test_a_failed_parallel_branch_waits_for_the_tool_of_another(caplog):
+@pytest.mark.parametrize("streams", [False, True])
+async def test_a_failed_parallel_branch_waits_for_the_tool_of_another(streams):
     @tool(at_most_once=True)
     async def pay() -> None:
         """Pays."""
@@ -169,7 +170,8 @@ async def test_a_failed_parallel_branch_waits_for_the_tool_of_another(caplog):
 
     @flotilla.workflow
     async def shop() -> None:
-        await RunnableParallel(paid=pay, checked=fail).ainvoke({})
+        both = RunnableParallel(paid=pay.with_retry(), checked=fail)
+        await (anext(both.astream({})) if streams else both.ainvoke({}))
 
     has_started, ledger = asyncio.Event(), []
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:

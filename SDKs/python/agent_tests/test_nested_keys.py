@@ -64,3 +64,17 @@ async def test_both_remedies_give_each_call_its_own_key(is_inline):
         return len({await pay(order, key and f"{key}:{order}") for order in "AB"})
 
     assert await result_of(SHOPS["pydantic-ai"](settle, inline=is_inline), "settle") == "Done: 2"
+
+
+async def test_an_argument_that_is_changed_in_place_makes_another_call():
+    @flotilla.step
+    async def pay(request: dict[str, str]) -> str:
+        return flotilla.current_step().idempotency_key
+
+    async def settle() -> None:
+        request = {}
+        for request["order"] in "AB":
+            await pay(request)
+
+    with pytest.raises(flotilla.RunFailed, match="would share one idempotency key"):
+        await result_of(SHOPS["pydantic-ai"](settle), "settle")

@@ -26,6 +26,7 @@ from ._decisions import decisions
 from ._equal_requests import check_captures, place_of
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, well_formed, without_iterators
+from ._outlines import outline
 from ._overtaken import Turn
 from ._replay import digest, settled
 from ._retries import retry_after
@@ -103,10 +104,16 @@ def check_plain_call(name: str, options: Options) -> None:
 
 def _guard_key() -> None:
     """In a step: refuses its key to a second nested call of one name with other arguments. A receiver would drop it."""
-    readers: dict[str, NestedCall] = {}
+    # The outline shows a change of an argument that the caller reuses.
+    readers: dict[str, tuple[NestedCall, str]] = {}
 
     def check() -> None:
-        if (call := nested_call.get()) is not None and readers.setdefault(call.name, call).differs_from(call):
+        if (call := nested_call.get()) is None:
+            return
+        if call.name not in readers:
+            readers[call.name] = call, outline(call.arguments)
+        first, data = readers[call.name]
+        if first is not call and (first.differs_from(call) or outline(first.arguments) != data):
             refuse_in_step(
                 f"calls of '{call.name}' with different arguments would share one idempotency key",
                 "give the tool around them inline=True, or read the key in that tool and derive one for each call",

@@ -20,7 +20,9 @@ from ._decisions import decisions
 from ._replay import digest, local, retried_failures
 
 _NAME = re.compile(r"(^|_)(id|name|email|user|customer|tenant|account)$")
-_NAMES_MAX = 5
+#: A longer digest would confirm a guessed password.
+_HINT_DIGITS = 4
+_HINTS_MAX = 50
 _OTHER = "if it is another one, as for the customer whose work is redone"
 _EDITED = "if a deploy, a clock or a random value has caused the difference"
 
@@ -32,11 +34,11 @@ class _Call:
     context: str = ""
     #: The same, with the first content of its members. Agents may change what they share with later ones.
     first_context: str = ""
-    #: Stands for values that may name a customer, but may also be rotated, or change with a restart.
-    hints: str = ""
     #: How many retries the run had had.
     retries: int = dataclasses.field(default_factory=lambda: len(retried_failures()))
     time: float = dataclasses.field(default_factory=lambda: required("an agent").time())
+    #: The short digests of values that may name a customer, but may also be rotated, or change with a restart.
+    hints: dict[str, str] = dataclasses.field(default_factory=dict)
 
     async def recorded(self, key: str) -> "_Call":
         return _Call(*await decisions().fixed(key, dataclasses.astuple(self)))
@@ -69,6 +71,8 @@ class _Asker:
     has_edited_context: bool = False
     #: Its latest request with messages of its own.
     unique: _Call | None = None
+    #: The names of the hints that have differed in a call's own record, with the recorded and the present digest.
+    rotated: set[tuple[str, str, str]] = dataclasses.field(default_factory=set)
 
     def note_match(self, call: _Call, recorded: _Call) -> None:
         self.has_edited_prompt |= call.prompt != recorded.prompt
@@ -88,12 +92,17 @@ class _Asker:
         """Whether the work that a retry has redone before a record had other messages."""
         return not place and self.unique is not None and self.unique.retries > recorded.retries
 
-    def doubt_hints(self, names: list[str], recorded: _Call, place: int) -> None:
-        if not self.has_own_messages(recorded, place):
+    def check_hints(self, call: _Call, recorded: _Call, place: int) -> None:
+        changes = {
+            (name, old, new) for name, old in recorded.hints.items() if (new := call.hints.get(name, old)) != old
+        }
+        if not call.is_delayed(recorded):
+            self.rotated |= changes
+        elif (changes := changes - self.rotated) and not self.has_own_messages(recorded, place):
             required("an agent").doubt(
                 f"after a retry, a call of '{self.name}' would get the outcome of a recorded one with another "
-                f"{' or '.join(names[:_NAMES_MAX]) or 'context'}; that is wrong if it belongs to another customer, "
-                "so fork the run, and keep the customer's ID in the context"
+                f"{min(changes)[0]}; that is right if the value was rotated or has changed by itself, but if it names "
+                "a customer, fork the run, and keep the customer's ID in the context"
             )
 
     def doubt(self, action: str, right: str, wrong: str) -> None:
@@ -112,7 +121,7 @@ class _Places:
         #: The details of the records that requests with other details have taken.
         self._given_away = set[tuple[str, str]]()
 
-    async def take(self, call: _Call, hinted: list[str]) -> int:
+    async def take(self, call: _Call) -> int:
         async with self._lock:
             passed: list[int] = []
             try:
@@ -120,8 +129,7 @@ class _Places:
             finally:
                 self._skipped = passed + self._skipped
         self._asker.note_match(call, recorded)
-        if call.hints != recorded.hints and call.is_delayed(recorded):
-            self._asker.doubt_hints(hinted, recorded, place)
+        self._asker.check_hints(call, recorded, place)
         if call.details in self._given_away and recorded.details != call.details:
             await required("an agent").pause_and_wait(
                 f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages; "
@@ -170,7 +178,15 @@ def _first(value: object, content: str) -> str:
 
 def _scalars(shared: object) -> dict[str, object]:
     """Returns what may name a customer in an object without JSON."""
-    return {str(name): item for name, item in all_members(shared).items() if isinstance(item, str | int | UUID)}
+    members = {
+        name: item for name, item in all_members(shared).items() if isinstance(name, str) and name.isidentifier()
+    }
+    # A private number is usually a counter.
+    return {
+        name: item
+        for name, item in members.items()
+        if isinstance(item, str | UUID) or (isinstance(item, int) and name[0] != "_")
+    }
 
 
 async def place_of(name: str, key: str, prompt: object, context: Any, secrets: dict[str, bytes] | None = None) -> int:
@@ -186,8 +202,9 @@ async def place_of(name: str, key: str, prompt: object, context: Any, secrets: d
             hints |= {f"{member}.{each}": value for each, value in scalars.items() if each not in ids}
     firsts = {member: _first(members[member], content) for member, content in contents.items()}
     asker = local(("asker", name), lambda: _Asker(name or "a model"))
-    call = _Call(digest(prompt), digest(contents), digest(firsts), digest(hints) if hints else "")
-    return await local(("places", key), lambda: _Places(asker, key)).take(call, [*hints])
+    short = {each: digest(hints[each])[:_HINT_DIGITS] for each in [*hints][:_HINTS_MAX]}
+    call = _Call(digest(prompt), digest(contents), digest(firsts), hints=short)
+    return await local(("places", key), lambda: _Places(asker, key)).take(call)
 
 
 async def occasion(asker: str, key: str, context: object) -> object:

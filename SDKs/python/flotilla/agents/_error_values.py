@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import dataclasses
 import functools
 import sys
 from datetime import date, time, timedelta
@@ -12,9 +11,10 @@ from pathlib import PurePath
 from typing import Any
 from uuid import UUID
 
-from pydantic import BaseModel, TypeAdapter
+from pydantic import TypeAdapter
 
-_KINDS = (Enum, Decimal, UUID, date, time, timedelta, PurePath, tuple, set, frozenset, BaseModel)
+#: Other objects, such as the settings that an error refers to, may hold secrets.
+_KINDS = (Enum, Decimal, UUID, date, time, timedelta, PurePath, tuple, set, frozenset)
 
 
 def typed_form(value: object, size: int) -> list[str] | None:
@@ -23,9 +23,9 @@ def typed_form(value: object, size: int) -> list[str] | None:
     if type(value) is bytes:
         rest = f"... ({len(value) - size} more bytes)" if len(value) > size else ""
         return ["builtins", "bytes", base64.b64encode(value[:size] + rest.encode()).decode()]
-    if isinstance(value, _KINDS) or dataclasses.is_dataclass(kind):
+    if isinstance(value, _KINDS):
         with contextlib.suppress(Exception):
-            text = TypeAdapter(kind).dump_json(value, by_alias=True, round_trip=True, warnings="error").decode()
+            text = TypeAdapter(kind).dump_json(value, warnings="error").decode()
             if len(text) <= size and _restored(*(form := [kind.__module__, kind.__qualname__, text])) == value:
                 return form
     return None

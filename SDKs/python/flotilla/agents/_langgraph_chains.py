@@ -1,15 +1,18 @@
 """Gives the retries, fallbacks and parallel branches of LangChain the rules of an agent's run."""
 
+import asyncio
 import contextlib
 import functools
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Iterator
+from contextvars import ContextVar
 from typing import Any
 
 from langchain_core.runnables import RunnableParallel, RunnableWithFallbacks
 from langchain_core.runnables.retry import RunnableRetry
 from tenacity import RetryError
 
-from .._execution import in_workflow, running
+from .._calls import Call
+from .._execution import in_workflow, required, running
 from ._agent_runs import AgentRun, agent_run, current_agent, start_over
 
 _config_of_attempt = RunnableRetry._patch_config
@@ -90,18 +93,57 @@ def _as_streamed_fallback(method: Any) -> Any:
     return stream
 
 
-_invoke_parallel = RunnableParallel.ainvoke
+_invoke_parallel, _transform_parallel = RunnableParallel.ainvoke, RunnableParallel._atransform
+#: Stands for each `RunnableParallel` around the running code.
+_parallels = ContextVar[tuple[object, ...]]("flotilla.parallels", default=())
 
 
-async def _parallel_as_agent_run(*args: Any, **kwargs: Any) -> Any:
+async def _finishing_tools(mark: object, branches: Awaitable[Any]) -> Any:
     """Outside an agent, nothing else would wait for the tools of the other branches after a failure."""
-    async with agent_run() if in_workflow() and current_agent() is None else contextlib.nullcontext():
-        return await _invoke_parallel(*args, **kwargs)
+    execution, outer = required("a chain"), _parallels.get()
+
+    def steps() -> list[Call]:
+        return [
+            call
+            for number, step in execution.invocations.items()
+            if isinstance(call := execution.calls.get(number), Call)
+            and mark in step.context.get(_parallels, ())
+            and step.name.startswith("tool:")
+            and not (call.done() or (step.retry and step.retry.cancel_with_run))
+        ]
+
+    _parallels.set((*outer, mark))
+    try:
+        return await branches
+    except Exception:
+        while not execution.is_over and (calls := steps()):
+            await asyncio.wait(calls)
+        raise
+    finally:
+        _parallels.set(outer)
+
+
+@functools.wraps(_invoke_parallel)
+async def _invoke_branches(*args: Any, **kwargs: Any) -> Any:
+    branches = _invoke_parallel(*args, **kwargs)
+    return await (_finishing_tools(object(), branches) if in_workflow() and current_agent() is None else branches)
+
+
+@functools.wraps(_transform_parallel)
+def _transform_branches(*args: Any, **kwargs: Any) -> Any:
+    async def parts(inner: Any) -> AsyncIterator[Any]:
+        async with contextlib.aclosing(inner):
+            while (part := await _finishing_tools(inner, anext(inner, None))) is not None:
+                yield part
+
+    inner = _transform_parallel(*args, **kwargs)
+    return parts(inner) if in_workflow() and current_agent() is None else inner
 
 
 def install() -> None:
     """Sets the hooks."""
-    RunnableParallel.ainvoke = _parallel_as_agent_run  # type: ignore[method-assign]
+    RunnableParallel.ainvoke = _invoke_branches  # type: ignore[method-assign]
+    RunnableParallel._atransform = _transform_branches  # type: ignore[method-assign]
     RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]
     RunnableWithFallbacks.astream = _as_streamed_fallback(RunnableWithFallbacks.astream)  # type: ignore[method-assign]
     RunnableRetry._abatch = _retry_in_place  # type: ignore[method-assign]

@@ -54,7 +54,7 @@ from ._tool_threads import has_slot, to_thread
 from ._writers import access_of, tool_finders
 
 #: Names the settings that an operator may rotate before a retry.
-_SECRET = re.compile(r"(api|access|private)[-_]?key|token$|secret|password|credential", re.IGNORECASE)
+_SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 
 

@@ -210,7 +210,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         invoker = self._inner.on_invoke_tool
         if not in_workflow():
             check_plain_call(self._inner.name, self._options)
-            with as_plain_call(self._inner.name, input):
+            with as_plain_call(self._inner.name, parsed(input)):
                 return await invoker(ctx, input)
         try:
             return await self._call(ctx, input)
