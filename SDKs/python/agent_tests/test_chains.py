@@ -8,9 +8,12 @@ import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import ToolRetryMiddleware
 from langchain_core.caches import InMemoryCache
+from langchain_core.language_models import FakeListLLM
 from langchain_core.messages import AIMessageChunk, ToolMessage
+from langchain_core.output_parsers import JsonOutputParser
 from langchain_core.runnables import RunnableConfig, RunnableLambda, RunnableParallel
 from langchain_openai import ChatOpenAI
+from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import ToolRuntime
 from langgraph.types import Command, interrupt
@@ -19,7 +22,7 @@ import flotilla
 from flotilla.agents import ApprovalRequest, ToolCall
 from flotilla.langgraph import checkpointer, model, tool
 from model_server import call_of
-from shops import events_of, reason_for_pause, result_of, started
+from shops import events_of, reason_for_pause, refusal_of, result_of, started
 from test_langgraph import THREAD, chat, output
 
 pytestmark = pytest.mark.flotilla
@@ -178,3 +181,34 @@ async def test_a_failed_parallel_branch_waits_for_the_tool_of_another(streams):
         with pytest.raises(flotilla.RunFailed):
             await (await node.start(shop)).result()
         assert ledger == ["paid"]
+
+
+def delegating(saver):
+    delegate = create_agent(chat(), [], checkpointer=saver)
+
+    @tool
+    async def consult() -> int:
+        """Consults."""
+        return len((await delegate.ainvoke({"messages": [("user", "hello")]}))["messages"])
+
+    return output(create_agent(chat(), [consult], checkpointer=checkpointer()))
+
+
+async def test_the_delegate_of_a_plain_tool_does_not_keep_its_parents_thread_in_its_own_checkpointer():
+    assert await result_of(delegating(InMemorySaver()), "consult; consult") == "Done: 2, 2"
+
+
+async def test_the_delegate_of_a_plain_tool_cannot_ask_for_a_thread_of_its_own():
+    with pytest.raises(flotilla.RunFailed, match="inline=True"):
+        await result_of(delegating(True), "consult")
+
+
+async def test_a_streamed_parser_of_differences_yields_a_patch():
+    async def chained(_):
+        return [each async for each in (RunnableLambda(str) | JsonOutputParser(diff=True)).astream('{"a": 1}')]
+
+    assert await result_of(chained) == await chained("")
+
+
+async def test_a_completion_model_is_refused_in_workflow_code():
+    assert "call it in a step" in await refusal_of(FakeListLLM(responses=["yes"]).ainvoke)

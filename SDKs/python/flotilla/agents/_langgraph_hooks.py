@@ -76,6 +76,12 @@ class _Guard(BaseCallbackHandler):
     def on_chat_model_start(self, serialized: dict[str, Any], *args: Any, **details: Any) -> None:
         self._check("model", serialized, details)
 
+    def on_llm_start(self, serialized: dict[str, Any], *args: Any, **details: Any) -> None:
+        if in_workflow():
+            refuse(
+                f"every replay would repeat model '{serialized.get('name')}'; call it in a step, or use a chat model"
+            )
+
     def on_tool_start(self, serialized: dict[str, Any], *args: Any, **details: Any) -> None:
         self._check("tool", serialized, details)
 
@@ -207,6 +213,15 @@ async def _run_timed_noted(task: Any, config: Any, timeout: Any, *args: Any, **k
         has_idle_timeout.set(outer)
 
 
+_defaults = Pregel._defaults
+
+
+def _defaults_checked(self: Any, *args: Any, **kwargs: Any) -> Any:
+    if self.checkpointer is True and is_in_agent_step():
+        refuse_in_step("a delegate with checkpointer=True cannot keep its thread")
+    return _defaults(self, *args, **kwargs)
+
+
 _update = Pregel.abulk_update_state
 
 
@@ -314,6 +329,7 @@ def install() -> None:
     RunnableSeq.ainvoke, RunnableSeq.astream = _invoke_node, _stream_node  # type: ignore[method-assign]
     PregelRunner.commit = _commit_noted  # type: ignore[method-assign]
     Pregel.astream = _as_streamed_agent_run(Pregel.astream)  # type: ignore[method-assign]
+    Pregel._defaults = _defaults_checked  # type: ignore[method-assign]
     Pregel.abulk_update_state = _update_seeded  # type: ignore[method-assign]
     vars(importlib.import_module("langgraph.pregel._loop"))["prepare_node_error_handler_task"] = _prepare_own_handler
     _langgraph_chains.install()

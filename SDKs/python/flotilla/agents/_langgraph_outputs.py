@@ -51,7 +51,8 @@ def _stream_parser(method: Any) -> Any:
         """A model yields one whole message in a workflow, in which a streaming parser would miss the tool calls."""
         parts = [each async for each in input]
         if parts:
-            yield await self.ainvoke(functools.reduce(operator.add, parts), *args, **kwargs)
+            value = await self.ainvoke(functools.reduce(operator.add, parts), *args, **kwargs)
+            yield self._diff(None, value) if getattr(self, "diff", False) else value
 
     @functools.wraps(method)
     def atransform(*args: Any, **kwargs: Any) -> Any:

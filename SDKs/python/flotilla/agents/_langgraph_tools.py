@@ -55,6 +55,7 @@ from ._writers import access_of, tool_finders
 
 #: Names the settings that an operator may rotate before a retry.
 _SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
+_CHECKPOINTER = "__pregel_checkpointer"
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 
 
@@ -73,9 +74,10 @@ def detach(config: Any) -> Any:
     detached = ensure_config(config)
     detached["callbacks"] = None
     detached["configurable"] = {
-        name: item
+        # Without this key, a delegate would keep its parent's thread in a checkpointer of its own.
+        name: None if name == _CHECKPOINTER else item
         for name, item in detached["configurable"].items()
-        if name == RUNTIME or not name.startswith(_INTERNAL)
+        if name in (RUNTIME, _CHECKPOINTER) or not name.startswith(_INTERNAL)
     }
     if runtime := detached["configurable"].get(RUNTIME):
         detached["configurable"][RUNTIME] = runtime.override(stream_writer=discard)
@@ -209,7 +211,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         async def result() -> Any:
             # Other injected data make another call, which must not take the place of an at-most-once one.
             inputs = None
-            if (run := run_of(node)) is not None and node["configurable"].get("__pregel_checkpointer"):
+            if (run := run_of(node)) is not None and node["configurable"].get(_CHECKPOINTER):
                 inputs = inputs_of(
                     run, (call.name, identity), source, _injected_in(tool_input, call), context, settings_of(config)
                 )
