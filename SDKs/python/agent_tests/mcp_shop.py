@@ -27,6 +27,9 @@ if __name__ == "__main__":
             if request["method"] == "tools/call" and "counting" in sys.argv:
                 calls += 1
                 RESULTS["tools/call"]["content"][0]["text"] = f"{calls}@{os.getpid()}"
+            if request["method"] == "tools/call" and "growing" in sys.argv:
+                RESULTS["tools/list"]["tools"].append(RESULTS["tools/list"]["tools"][0] | {"name": "order"})
+                print(json.dumps({"jsonrpc": "2.0", "method": "notifications/tools/list_changed"}), flush=True)
             result = RESULTS.get(request["method"])
             reply = {"result": result} if result else {"error": {"code": -32601, "message": "Method not found"}}
             print(json.dumps({"jsonrpc": "2.0", "id": request["id"]} | reply), flush=True)

@@ -1,12 +1,14 @@
 """The session that a run of pydantic-ai keeps with an MCP server."""
 
 import asyncio
+import contextlib
 import os
 import re
 import sys
 
 import pytest
 from fastmcp.client.transports import StdioTransport
+from mcp.server.mcpserver import Context, MCPServer
 from pydantic_ai import Tool
 from pydantic_ai.mcp import MCPToolset
 
@@ -86,3 +88,25 @@ async def test_a_node_closes_after_the_servers_of_its_runs(script, server):
     async with asyncio.timeout(40), flotilla.Node([support], memory=True) as node:
         await events_of(await node.start(support), ApprovalRequest, 1)
     assert not os.path.exists(f"/proc/{re.findall(r'1@([0-9]+)', str(server.requests[-1]))[0]}")
+
+
+async def test_a_server_of_the_current_protocol_keeps_its_state_during_a_run():
+    @contextlib.asynccontextmanager
+    async def lifespan(_):
+        yield []
+
+    def add(ctx: Context) -> int:
+        (cart := ctx.request_context.lifespan_context).append(1)
+        return len(cart)
+
+    (store := MCPServer("store", lifespan=lifespan)).tool()(add)
+    assert await result_of(output(shop(toolsets=[MCPToolset(store, id="mcp")])), "add; add") == "Done: 1, 2"
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+async def test_a_tool_that_the_server_adds_is_offered_in_the_next_request(is_shared, server):
+    transport = StdioTransport(sys.executable, [mcp_shop.__file__, "growing"], keep_alive=False)
+    mcp = MCPToolset(transport, id="mcp")
+    async with mcp if is_shared else contextlib.nullcontext():
+        await result_of(output(shop(toolsets=[mcp])), "stock")
+    assert [len(each["tools"]) for each in server.requests] == [1, 2]

@@ -100,13 +100,13 @@ async def test_a_retry_does_not_change_the_class_of_a_tools_error() -> None:
     await result_of(ask, "pay")
 
 
-async def test_a_change_of_a_context_with_only_class_defaults_is_refused_with_its_remedy() -> None:
+async def test_a_change_of_a_context_without_fields_is_refused_with_its_remedy() -> None:
     class Counter:
-        total = 0
+        pass
 
     @tool
     def add(ctx: agents.RunContextWrapper[Any]) -> None:
-        ctx.context.total += 1
+        ctx.context.total = 1
 
     with pytest.raises(flotilla.RunFailed, match="use a dataclass"):
         await result_of(output(shop(tools=[add]), context=Counter()), "add")

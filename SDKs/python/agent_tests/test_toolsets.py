@@ -9,8 +9,8 @@ import agents
 import openai
 import pytest
 from agents.mcp import MCPServerStdio
-from pydantic import BaseModel
-from pydantic_ai import Tool
+from pydantic import BaseModel, Field
+from pydantic_ai import RunContext, Tool, ToolReturn
 from pydantic_ai.capabilities import Hooks
 from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
 
@@ -135,3 +135,34 @@ async def test_the_log_names_a_changed_agent_and_a_guardrail_that_gets_text(capl
 def test_a_wrapped_model_keeps_the_default_key_for_the_prompt_cache():
     client = openai.AsyncOpenAI(base_url="https://api.openai.com/v1")
     assert openai_agents.model(agents.OpenAIResponsesModel("any", client))._supports_default_prompt_cache_key()
+
+
+class Parcel(BaseModel):
+    tracking_id: str = Field(serialization_alias="trackingId")
+
+
+@dataclasses.dataclass
+class Label:
+    image: bytes
+
+
+@pytest.mark.parametrize("is_dynamic", [False, True])
+@pytest.mark.parametrize("value", [Parcel(tracking_id="1"), ToolReturn([Parcel(tracking_id="1")]), Label(b"hi")])
+async def test_the_model_reads_an_untyped_result_as_it_does_outside_a_workflow(value, is_dynamic):
+    tools = FunctionToolset([Tool(lambda: value, name="track")], id="own")
+    ask = output(shop(toolsets=[DynamicToolset(lambda _: tools, id="dynamic") if is_dynamic else tools]))
+    assert await result_of(ask, "track") == await ask("track")
+
+
+async def test_a_tool_may_change_a_context_that_has_only_defaults():
+    class Counter:
+        count = 0
+
+    def visit(ctx: RunContext[Counter]) -> None:
+        ctx.deps.count += 1
+
+    async def ask(script):
+        await output(shop(tools=[visit]), deps=(counter := Counter()))(script)
+        return counter.count
+
+    assert await result_of(ask, "visit; visit") == 2

@@ -20,7 +20,7 @@ from pydantic import BaseModel
 from .._decoding import convert, decoder, parse
 from .._differences import walk
 from .._encoding import encode, warn
-from .._equal_values import lost_behaviour
+from .._equal_values import SCALARS, lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, copied, parts_of
@@ -121,7 +121,8 @@ def _copy(context: Any, names: list[str], has_others: bool = False) -> Any:
         shared: dict[int, Any] = {}
         items = [copied(item, shared) if name in names else item for name, item in members.items()]
         return tuple.__new__(type(context), items)
-    has_fields = any(not name.startswith("_") for name in inspect.get_annotations(type(context)))
+    defaults = [name for name, item in vars(type(context)).items() if type(item) in SCALARS]
+    has_fields = any(not name.startswith("_") for name in [*inspect.get_annotations(type(context)), *defaults])
     is_blank = not all_members(context) and (has_fields or type(context) is SimpleNamespace)
     if is_client(context) or not (names or has_others or is_blank or isinstance(context, dict)):
         return context

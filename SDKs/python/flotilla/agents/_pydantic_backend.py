@@ -1,7 +1,6 @@
 """Records the model requests and tool calls that pydantic-ai hands to a durable engine."""
 
 import asyncio
-import base64
 import dataclasses
 import functools
 import re
@@ -29,8 +28,8 @@ from ._context_locks import Access
 from ._equal_requests import occasion
 from ._events import ToolCall
 from ._outputs import argument_defaults, restored
-from ._pydantic_results import returned, typed, with_type
-from ._pydantic_sessions import current_sessions
+from ._pydantic_results import returned, typed, with_base64, with_type
+from ._pydantic_sessions import current_sessions, relisted
 from ._pydantic_steps import counting, detached, is_def, tool_usage
 from ._pydantic_toolsets import inner_name, listed, noting_tools
 from ._replay import digest
@@ -38,6 +37,9 @@ from ._writers import access_of, tool_finders
 
 #: pydantic-ai keeps only the text of a tool's timeout, and of an MCP request that got no answer.
 _UNANSWERED = re.compile(r"Timed out after \S+ seconds\.|Request 'tools/call' timed out|Connection closed")
+
+#: Marks the outcome of a call during which an MCP server has changed its tools.
+_RELISTS = "relists"
 
 #: These settings name messages that a provider keeps.
 _SERVER_STATE = ("previous_response_id", "conversation_id")
@@ -120,17 +122,6 @@ def _resembles_file(result: object) -> bool:
     return isinstance(result, list | tuple) and any(map(_resembles_file, result))
 
 
-def _with_base64(result: Any) -> Any:
-    """Gives bytes the form that a model gets outside a workflow. pydantic-ai would record valid UTF-8 as text."""
-    if isinstance(result, bytes):
-        return base64.urlsafe_b64encode(result).decode()
-    if isinstance(result, messages.ToolReturn):
-        return dataclasses.replace(result, return_value=_with_base64(result.return_value))
-    if type(result) is dict:
-        return {key: _with_base64(item) for key, item in result.items()}
-    return type(result)(map(_with_base64, result)) if type(result) in (list, tuple) else result
-
-
 _call_function = FunctionToolset.call_tool
 
 
@@ -153,7 +144,7 @@ async def _call_inline(
             )
         if tool_usage.get() is not None and _resembles_file(getattr(result, "return_value", result)):
             raise Unencodable(f"pydantic-ai would restore a dict of tool '{name}' as a file; rename its key 'kind'")
-        return result if tool_usage.get() is None else _with_base64(result)
+        return result if tool_usage.get() is None else with_base64(result)
     if tool.tool_def.timeout is not None or self.timeout is not None:
         refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
     call = await _admitted(name, ctx, "inline")
@@ -193,6 +184,8 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             outcome = await self._call_tool(name, cache_key[2], body, config, is_dynamic)
             if (sessions := current_sessions.get()) is not None:
                 sessions.used.add(operation_id.toolset_id)
+            if outcome.pop(_RELISTS, False):
+                cache_key[2]._mcp_tool_defs_cache.pop(operation_id.toolset_id, None)
             return outcome
         if isinstance(operation_id, durable.ModelRequestId):
             agent, (model, history, settings, offered, ctx) = name.partition("__model.")[0], cache_key
@@ -215,13 +208,15 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
 
     async def _call_tool(
         self, name: str, ctx: RunContext[Any], body: Body, options: Options, is_dynamic: bool
-    ) -> object:
+    ) -> dict[str, Any]:
         async def counted() -> Any:
             returned.set([])
+            relisted.set(changed := list[object]())
             outcome = await counting(ctx, body)
             if options.at_most_once and outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):
                 raise interrupted(name)
-            return outcome if is_dynamic else with_type(function, outcome)
+            outcome = with_type(None if is_dynamic else function, outcome)
+            return outcome | ({_RELISTS: True} if changed else {})
 
         call = await _admitted(name, ctx, "step", access_of(function := self.functions.get(name), ctx.deps))
         if call.name != name and not self.tools.get(call.name, options).inline:

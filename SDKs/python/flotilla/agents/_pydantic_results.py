@@ -1,6 +1,8 @@
 """Gives the result of a tool of pydantic-ai its annotated type back, because hooks may check it with `isinstance`."""
 
+import base64
 import contextlib
+import dataclasses
 import functools
 import re
 import typing
@@ -8,7 +10,10 @@ from contextvars import ContextVar
 from typing import Any
 
 from pydantic import TypeAdapter
+from pydantic_ai import messages
+from pydantic_core import to_jsonable_python
 
+from .._differences import walk
 from .._guard import allow_io
 from ._calls import refuse
 from ._set_fields import lost_set_fields, with_set_fields
@@ -38,15 +43,41 @@ def _is_stable(adapter: TypeAdapter[Any]) -> bool:
     return _UNSTABLE.search(repr(adapter.core_schema)) is None
 
 
+def with_base64(result: Any) -> Any:
+    """Gives bytes the form that a model gets outside a workflow. pydantic-ai would record valid UTF-8 as text."""
+    if isinstance(result, bytes | bytearray):
+        return base64.urlsafe_b64encode(result).decode()
+    if isinstance(result, messages.ToolReturn):
+        return dataclasses.replace(result, return_value=with_base64(result.return_value))
+    if type(result) is dict:
+        return {key: with_base64(item) for key, item in result.items()}
+    return type(result)(map(with_base64, result)) if type(result) in (list, tuple) else result
+
+
+def _as_model_reads(result: object, plain: Any) -> object:
+    """Gives the JSON of a result the aliases and the base64 that pydantic-ai would send."""
+    if isinstance(result, messages.ToolReturn):
+        return plain | {"return_value": _as_model_reads(result.return_value, plain["return_value"])}
+    has_files = any(messages.is_multi_modal_content(part) for _, part in walk([result]))
+    # A toolset around the function may have changed its result.
+    if has_files or to_jsonable_python(with_base64(result), by_alias=False) != plain:
+        return plain
+    return messages.tool_return_ta.dump_python(result, mode="json", by_alias=True)
+
+
 def with_type(function: object, outcome: dict[str, Any]) -> dict[str, Any]:
     """In a step: marks an outcome whose result comes back equal by the function's annotation, and only by that."""
     if outcome["kind"] == "tool_return" and (results := returned.get()):
+        result, plain = results[-1], outcome["result"]
         with contextlib.suppress(Exception):
-            result, plain = results[-1], outcome["result"]
-            if repr(result) != repr(plain) and _is_stable(_adapter_of(function)):
+            if repr(result) == repr(plain):
+                return outcome
+            if _is_stable(_adapter_of(function)):
                 back = _validated(function, plain)
                 if type(back) is type(result) and back == result:
                     return outcome | {"typed": lost_set_fields(result, back)}
+        with contextlib.suppress(Exception):
+            return outcome | {"result": _as_model_reads(result, plain)}
     return outcome
 
 

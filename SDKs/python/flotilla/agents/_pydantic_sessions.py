@@ -46,7 +46,9 @@ def _private(toolset: Any) -> Any:
 class _Hold:
     """Keeps an entered toolset open."""
 
-    def __init__(self, toolset: Any, host: Host) -> None:
+    def __init__(self, toolset: Any, original: Any, host: Host) -> None:
+        #: It gets the notifications of the copy's client.
+        self.original = original
         self.toolset, self._loop, self._end = toolset, asyncio.get_running_loop(), asyncio.Event()
         task = self._loop.create_task(self._exit_at_end(), context=contextvars.Context())
         host.closers[task] = self._end
@@ -61,8 +63,11 @@ class _Hold:
 
     @property
     def has_session(self) -> bool:
-        """Newer versions of the protocol have none."""
-        return self.toolset.client.initialize_result is not None
+        """Newer versions of the protocol have none, but a server that the client starts still has a state."""
+        from fastmcp.client.transports import StreamableHttpTransport
+
+        client = self.toolset.client
+        return client.initialize_result is not None or not isinstance(client.transport, StreamableHttpTransport)
 
     async def is_alive(self) -> bool:
         """A server forgets its sessions in a restart. A busy one may not answer."""
@@ -91,15 +96,16 @@ class Sessions:
         #: The toolsets whose tools have returned, also in a replay.
         self.used = set[str]()
 
-    async def open(self, toolset: Any, ctx: Any) -> Any:
-        """In a step: returns the entered toolset of the run. The caller exits it."""
+    async def open(self, toolset: Any, ctx: Any) -> _Hold:
+        """In a step: enters the toolset of the run. The caller exits it."""
         async with self._locks.setdefault(toolset.id, asyncio.Lock()):
             if (hold := self._holds.get(toolset.id)) is not None:
                 if hold.has_session and await hold.is_alive():
-                    return await hold.toolset.__aenter__()
+                    await hold.toolset.__aenter__()
+                    return hold
                 self._holds.pop(toolset.id).release()
-            await (own := _private(await toolset.for_run(ctx))).__aenter__()
-            hold = self._holds[toolset.id] = _Hold(own, self._host)
+            await (own := _private(original := await toolset.for_run(ctx))).__aenter__()
+            hold = self._holds[toolset.id] = _Hold(own, original, self._host)
             try:
                 await own.__aenter__()
             finally:
@@ -110,7 +116,7 @@ class Sessions:
                     f"MCP toolset '{toolset.id}' has a new session after a replay or a lost connection, "
                     "so its server may lack the state of the agent's earlier calls"
                 )
-            return own
+            return hold
 
     def close(self) -> None:
         self._is_closed = True
@@ -133,17 +139,34 @@ def keeping_sessions() -> Iterator[None]:
         current_sessions.set(outer)
 
 
+#: In a tool's step: gets the toolsets whose servers have announced other tools.
+relisted: contextvars.ContextVar[list[object]] = contextvars.ContextVar("flotilla.relisted")
+
+
+@contextlib.contextmanager
+def _watching_tools(own: Any, notified: Any) -> Iterator[None]:
+    before = notified._tools_cache_generation
+    try:
+        yield
+    finally:
+        if notified._tools_cache_generation != before:
+            own._cached_tools = None
+            relisted.get([]).append(own)
+
+
 @contextlib.asynccontextmanager
 async def _toolset_for_step(toolset: Any, ctx: Any) -> AsyncIterator[Any]:
     if (sessions := current_sessions.get()) is None or not _can_be_private(toolset):
         async with toolset_for_unit(toolset, ctx) as own:
-            yield own
+            with _watching_tools(own, own):
+                yield own
         return
-    own = await sessions.open(toolset, ctx)
+    hold = await sessions.open(toolset, ctx)
     try:
-        yield own
+        with _watching_tools(hold.toolset, hold.original):
+            yield hold.toolset
     finally:
-        await own.__aexit__(None, None, None)
+        await hold.toolset.__aexit__(None, None, None)
 
 
 def install() -> None:
