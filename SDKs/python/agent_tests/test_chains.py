@@ -14,7 +14,7 @@ from langchain_core.output_parsers import JsonOutputParser
 from langchain_core.runnables import RunnableConfig, RunnableLambda, RunnableParallel
 from langchain_openai import ChatOpenAI
 from langgraph.checkpoint.memory import InMemorySaver
-from langgraph.graph import START, StateGraph
+from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolRuntime
 from langgraph.types import Command, interrupt
 
@@ -154,9 +154,11 @@ async def test_a_set_in_a_direct_call_is_shown_in_one_order():
         assert (await events_of(run, ToolCall))[0].arguments == {"names": list("abcdefgh")}
 
 
+@pytest.mark.parametrize("is_inline", [False, True])
 @pytest.mark.parametrize("streams", [False, True])
-async def test_a_failed_parallel_branch_waits_for_the_tool_of_another(streams):
-    @tool(at_most_once=True)
+async def test_a_failed_parallel_branch_waits_for_the_tool_of_another(streams, is_inline):
+    @tool(inline=is_inline)
+    @flotilla.step(at_most_once=True)
     async def pay() -> None:
         """Pays."""
         has_started.set()
@@ -212,3 +214,37 @@ async def test_a_streamed_parser_of_differences_yields_a_patch():
 
 async def test_a_completion_model_is_refused_in_workflow_code():
     assert "call it in a step" in await refusal_of(FakeListLLM(responses=["yes"]).ainvoke)
+
+
+async def test_a_subgraph_may_keep_its_thread_in_the_checkpointer_of_a_delegate():
+    inner = create_agent(chat(), [], checkpointer=True)
+    delegate = StateGraph(MessagesState).add_node("inner", inner).add_edge(START, "inner").compile(InMemorySaver())
+
+    @tool
+    async def consult() -> int:
+        """Consults."""
+        state = await delegate.ainvoke({"messages": [("user", "hello")]}, {"configurable": {"thread_id": "own"}})
+        return len(state["messages"])
+
+    assert await result_of(output(create_agent(chat(), [consult])), "consult; consult") == "Done: 2, 4"
+
+
+async def test_a_replay_pauses_if_calls_that_differ_only_in_a_key_have_swapped():
+    @tool
+    async def balance(config: RunnableConfig) -> str:
+        """Reads."""
+        return config["configurable"]["customer_key"]
+
+    @flotilla.workflow
+    async def shop() -> None:
+        for name in names:
+            await balance.ainvoke({}, {"configurable": {"customer_key": name}})
+        await flotilla.agents.approval("end")
+
+    names = ["ann", "bob"]
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        await events_of(run := await node.start(shop), ApprovalRequest, 1)
+        await run.pause()
+        names.reverse()
+        await run.resume()
+        assert "has taken the answer" in await reason_for_pause(run)

@@ -78,3 +78,16 @@ async def test_an_argument_that_is_changed_in_place_makes_another_call():
 
     with pytest.raises(flotilla.RunFailed, match="would share one idempotency key"):
         await result_of(SHOPS["pydantic-ai"](settle), "settle")
+
+
+async def test_a_step_that_changes_its_own_argument_may_be_called_again():
+    @flotilla.step
+    async def pay(request: dict[str, str]) -> None:
+        request["key"] = flotilla.current_step().idempotency_key
+
+    async def settle() -> str:
+        await pay(request := {"order": "A"})
+        await pay(request)
+        return "paid"
+
+    assert await result_of(SHOPS["pydantic-ai"](settle), "settle") == "Done: paid"

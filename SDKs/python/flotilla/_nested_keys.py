@@ -14,6 +14,7 @@ class NestedCall:
 
     name: str
     arguments: object
+    on_end: Callable[[], None] | None = None
 
     def differs_from(self, other: "NestedCall") -> bool:
         # An array has no truth value.
@@ -29,11 +30,13 @@ nested_call: ContextVar[NestedCall | None] = ContextVar("flotilla.nested_call", 
 def noting_call(name: str, arguments: object) -> Iterator[None]:
     """Sets `nested_call` for its block."""
     outer = nested_call.get()
-    nested_call.set(NestedCall(name, arguments))
+    nested_call.set(call := NestedCall(name, arguments))
     try:
         yield
     finally:
         nested_call.set(outer)
+        if call.on_end is not None:
+            call.on_end()
 
 
 def noted(name: str, function: Callable[..., Any], is_async: bool) -> Callable[..., Any]:

@@ -31,6 +31,8 @@ _TIMEOUTS = ("NodeTimeoutError", "RunTimedOut")
 
 _current: ContextVar["AgentRun | None"] = ContextVar("flotilla.agent_run", default=None)
 _enclosing_tools: ContextVar[tuple["_Tool", ...]] = ContextVar("flotilla.tools", default=())
+#: Whether this is a tool that workflow code has called outside an agent.
+_is_in_lone_tool = ContextVar("flotilla.lone_tool", default=False)
 #: Gets the tasks of the tools that start. They may finish after their caller was cancelled.
 started_tools: ContextVar[list[asyncio.Task[Any]] | None] = ContextVar("flotilla.started_tools", default=None)
 #: Identifies the model's response and its call that this task starts or asks about. Providers reuse their own IDs.
@@ -248,6 +250,11 @@ def current_agent() -> AgentRun | None:
     return _current.get()
 
 
+def is_of_tool(step: Invocation) -> bool:
+    """Whether a step is a tool, or belongs to an inline one."""
+    return bool(step.context.get(_is_in_lone_tool) or step.context.get(_enclosing_tools))
+
+
 def enclosing_origin() -> str:
     """Returns the `origin` of the inline tool around the running code."""
     return "".join(tool.origin for tool in _enclosing_tools.get()[-1:])
@@ -357,7 +364,12 @@ async def run_tool(name: str, arguments: str, body: Callable[[], Awaitable[Any]]
     """Runs a tool in a task that belongs to the agent's run."""
     proceed()
     if (run := _current.get()) is None or run._is_over:
-        return await body()
+        outer = _is_in_lone_tool.get()
+        _is_in_lone_tool.set(True)
+        try:
+            return await body()
+        finally:
+            _is_in_lone_tool.set(outer)
     run._tools.append(tool := _Tool(name, (name, arguments), body, is_inline))
     if (started := started_tools.get()) is not None:
         started.append(tool.task)

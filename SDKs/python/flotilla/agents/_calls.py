@@ -104,16 +104,16 @@ def check_plain_call(name: str, options: Options) -> None:
 
 def _guard_key() -> None:
     """In a step: refuses its key to a second nested call of one name with other arguments. A receiver would drop it."""
-    # The outline shows a change of an argument that the caller reuses.
-    readers: dict[str, tuple[NestedCall, str]] = {}
+    readers: dict[str, NestedCall] = {}
+    # Those of the first readers' arguments at their end. They show a change of one that the caller reuses.
+    outlines: dict[str, str] = {}
 
     def check() -> None:
         if (call := nested_call.get()) is None:
             return
-        if call.name not in readers:
-            readers[call.name] = call, outline(call.arguments)
-        first, data = readers[call.name]
-        if first is not call and (first.differs_from(call) or outline(first.arguments) != data):
+        if (first := readers.setdefault(call.name, call)) is call:
+            call.on_end = lambda: outlines.update({call.name: outline(call.arguments)})
+        elif first.differs_from(call) or outlines.get(call.name) not in (None, outline(first.arguments)):
             refuse_in_step(
                 f"calls of '{call.name}' with different arguments would share one idempotency key",
                 "give the tool around them inline=True, or read the key in that tool and derive one for each call",

@@ -118,8 +118,8 @@ class _Places:
     def __init__(self, asker: _Asker, key: str) -> None:
         self._asker, self._key = asker, f"request:{key}"
         self._skipped, self._unseen, self._lock = list[int](), itertools.count(), asyncio.Lock()
-        #: The details of the records that requests with other details have taken.
-        self._given_away = set[tuple[str, str]]()
+        #: The details and the hints of the records that requests with other ones have taken.
+        self._given_away = set[object]()
 
     async def take(self, call: _Call) -> int:
         async with self._lock:
@@ -130,13 +130,14 @@ class _Places:
                 self._skipped = passed + self._skipped
         self._asker.note_match(call, recorded)
         self._asker.check_hints(call, recorded, place)
-        if call.details in self._given_away and recorded.details != call.details:
-            await required("an agent").pause_and_wait(
-                f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages; "
-                "restore the order of those requests, or fork the run from the first of them"
-            )
-        if recorded.details != call.details:
-            self._given_away.add(recorded.details)
+        for own, other in (call.details, recorded.details), (digest(call.hints), digest(recorded.hints)):
+            if own != other and own in self._given_away:
+                await required("an agent").pause_and_wait(
+                    f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages; "
+                    "restore the order of those requests, or fork the run from the first of them"
+                )
+            if own != other:
+                self._given_away.add(other)
         return place
 
     async def _is_in_order(self, call: _Call, recorded: _Call, place: int) -> bool:

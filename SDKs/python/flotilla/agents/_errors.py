@@ -94,9 +94,7 @@ def _describe(problem: Exception, size: int, body_max: int | None = None) -> dic
         "args": _small(problem.args, size, [well_formed(_cut(str(problem), size))]),
         "text": well_formed(_cut(str(problem), min(size, _TEXT_MAX))),
         "attributes": {name: _small(item, size) for name, item in attributes.items()},
-        "typed": {
-            name: form for name, item in attributes.items() if name[:1] != "_" and (form := typed_form(item, size))
-        },
+        "typed": {name: form for name, item in attributes.items() if (form := typed_form(item, size))},
     }
     if any(forms := [typed_form(each, size) for each in problem.args]):
         described |= {"args": [_small(each, size, _cut(str(each), size)) for each in problem.args], "typedArgs": forms}

@@ -13,7 +13,7 @@ from tenacity import RetryError
 
 from .._calls import Call
 from .._execution import in_workflow, required, running
-from ._agent_runs import AgentRun, agent_run, current_agent, start_over
+from ._agent_runs import AgentRun, agent_run, current_agent, is_of_tool, start_over
 
 _config_of_attempt = RunnableRetry._patch_config
 
@@ -108,7 +108,7 @@ async def _finishing_tools(mark: object, branches: Awaitable[Any]) -> Any:
             for number, step in execution.invocations.items()
             if isinstance(call := execution.calls.get(number), Call)
             and mark in step.context.get(_parallels, ())
-            and step.name.startswith("tool:")
+            and is_of_tool(step)
             and not (call.done() or (step.retry and step.retry.cancel_with_run))
         ]
 

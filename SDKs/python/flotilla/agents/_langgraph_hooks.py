@@ -216,10 +216,11 @@ async def _run_timed_noted(task: Any, config: Any, timeout: Any, *args: Any, **k
 _defaults = Pregel._defaults
 
 
-def _defaults_checked(self: Any, *args: Any, **kwargs: Any) -> Any:
-    if self.checkpointer is True and is_in_agent_step():
+def _defaults_checked(self: Any, config: Any, **kwargs: Any) -> Any:
+    inherited = config.get("configurable", {}).get("__pregel_checkpointer")
+    if self.checkpointer is True and inherited is None and is_in_agent_step():
         refuse_in_step("a delegate with checkpointer=True cannot keep its thread")
-    return _defaults(self, *args, **kwargs)
+    return _defaults(self, config, **kwargs)
 
 
 _update = Pregel.abulk_update_state

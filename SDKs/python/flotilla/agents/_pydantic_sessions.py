@@ -95,6 +95,8 @@ class Sessions:
         self._is_closed = False
         #: The toolsets whose tools have returned, also in a replay.
         self.used = set[str]()
+        #: How often each server had announced other tools at the end of the latest step.
+        self.generations: dict[str, int] = {}
 
     async def open(self, toolset: Any, ctx: Any) -> _Hold:
         """In a step: enters the toolset of the run. The caller exits it."""
@@ -145,12 +147,14 @@ relisted: contextvars.ContextVar[list[object]] = contextvars.ContextVar("flotill
 
 @contextlib.contextmanager
 def _watching_tools(own: Any, notified: Any) -> Iterator[None]:
-    before = notified._tools_cache_generation
+    """Also notices an announcement that has arrived since the run's previous step."""
+    seen = sessions.generations if (sessions := current_sessions.get()) else {}
+    before = seen.setdefault(own.id, notified._tools_cache_generation)
     try:
         yield
     finally:
         if notified._tools_cache_generation != before:
-            own._cached_tools = None
+            own._cached_tools, seen[own.id] = None, notified._tools_cache_generation
             relisted.get([]).append(own)
 
 
