@@ -8,9 +8,10 @@ import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import ToolRetryMiddleware
 from langchain_core.caches import InMemoryCache
-from langchain_core.language_models import FakeListLLM
+from langchain_core.language_models import FakeListLLM, GenericFakeChatModel
 from langchain_core.messages import AIMessageChunk, ToolMessage
 from langchain_core.output_parsers import JsonOutputParser
+from langchain_core.outputs import ChatGenerationChunk
 from langchain_core.runnables import RunnableConfig, RunnableLambda, RunnableParallel
 from langchain_openai import ChatOpenAI
 from langgraph.checkpoint.memory import InMemorySaver
@@ -248,3 +249,30 @@ async def test_a_replay_pauses_if_calls_that_differ_only_in_a_key_have_swapped()
         names.reverse()
         await run.resume()
         assert "has taken the answer" in await reason_for_pause(run)
+
+
+class Blocks(GenericFakeChatModel):
+    """Streams its answer in blocks, as the integration of Anthropic does for a request with tools."""
+
+    async def _astream(self, *args, **kwargs):
+        for block in next(self.messages):
+            message = AIMessageChunk([block | {"index": 0}], response_metadata={"model_provider": "anthropic"})
+            yield ChatGenerationChunk(message=message)
+
+
+@pytest.mark.parametrize(
+    ("blocks", "content"),
+    [
+        ([{"type": "text", "text": "APP"}, {"type": "text", "text": "ROVE"}], "APPROVE"),
+        (
+            [{"type": "tool_use", "id": "t", "input": {}, "partial_json": '{"order": 1}'}],
+            [{"type": "tool_use", "id": "t", "input": {"order": 1}, "index": 0}],
+        ),
+    ],
+)
+async def test_a_streamed_answer_of_anthropic_has_the_content_of_a_plain_one(blocks, content):
+    async def ask(script):
+        return (await claude.ainvoke(script)).content
+
+    claude = model(Blocks(messages=iter([blocks])))
+    assert await result_of(ask, "hello") == content

@@ -60,6 +60,8 @@ class Tokens(AsyncCallbackHandler):
             return
         answer: Any = result.generations[0]
         message, latest = answer.message, self.latest
+        if message.response_metadata.get("model_provider") == "anthropic" and isinstance(message.content, list):
+            message.content = _as_plain_anthropic(message)
         message.usage_metadata = latest.get("usage_metadata", message.usage_metadata)
         names = {"usage": "token_usage", "model": "model_name", "id": "id", "system_fingerprint": "system_fingerprint"}
         details = {name: latest[key] for key, name in names.items() if key in latest}
@@ -127,6 +129,21 @@ def _provider_usage(usage: Any, metadata: dict[str, Any]) -> dict[str, Any]:
     cached = {f"{kind}_input_tokens": details.get(kind) or 0 for kind in ("cache_read", "cache_creation")}
     counts = {"input_tokens": read - sum(cached.values()), "output_tokens": written} | cached
     return {"usage": metadata.get("usage") or counts}
+
+
+def _as_plain_anthropic(message: Any) -> Any:
+    """Returns the content of a plain call, in which a single text is a string, and a tool's input is parsed."""
+    if message.response_metadata.get("output_version") == "v1":
+        return message.content
+    match message.content:
+        case [{"type": "text", "text": text} as block] if not block.get("citations"):
+            return text
+    return [
+        {key: item for key, item in block.items() if key != "partial_json"} | {"input": input}
+        if isinstance(block, dict) and isinstance(input := parsed(block.get("partial_json")), dict)
+        else block
+        for block in message.content
+    ]
 
 
 def _is_call(block: object) -> bool:
