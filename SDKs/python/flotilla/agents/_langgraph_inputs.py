@@ -12,7 +12,6 @@ from langgraph.prebuilt import ToolRuntime
 
 from .._encoding import warn
 from ._aliases import parts_of
-from ._captures import captured
 from ._context import encoded_members, public_members
 from ._replay import digest, local
 
@@ -101,9 +100,6 @@ def inputs_of(
     """Precedes a call, given by its tool and its identity, in a `run` of a node. The caller sets `has_finished`."""
     used = _used(function, [name for name, item in injected.items() if isinstance(item, ToolRuntime)])
     data: _Data = {("config", key): hash(item) for key, item in settings.items()}
-    # Tools of one name may differ only in what they capture, such as a customer.
-    variables = {} if inspect.ismethod(function) else captured(function)
-    data |= {("variable", key): hash(item) for key, item in variables.items() if item.startswith(b'"')}
     for name, item in injected.items():
         if isinstance(item, ToolRuntime):
             data |= _data("state", parts_of(item.state) or {}) if "state" in used else {}

@@ -9,6 +9,8 @@ from ._replay import local
 
 RUNTIME = "__pregel_runtime"
 SCRATCHPAD = "__pregel_scratchpad"
+#: The starts of the keys that LangGraph adds to a `configurable`.
+INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 
 #: The configs of the nodes that run the current graph, from the outermost.
 outer_nodes: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.outer_nodes", default=())

@@ -39,12 +39,13 @@ from ._context import encoded_members, own_context, unchangeable
 from ._decisions import decisions
 from ._equal_requests import place_of
 from ._events import ApprovalAnswer, ToolCall, with_sorted_sets, without_iterators
+from ._langgraph_bindings import binding_of
 from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
 from ._langgraph_inputs import inputs_of
 from ._langgraph_nodes import once
-from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
+from ._langgraph_repeats import INTERNAL, RUNTIME, check_start, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
 from ._langgraph_states import GivenState, StateCopies
 from ._langgraph_streams import is_hidden
@@ -56,7 +57,6 @@ from ._writers import access_of, tool_finders
 #: Names the settings that an operator may rotate before a retry.
 _SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
 _CHECKPOINTER = "__pregel_checkpointer"
-_INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 
 
 def extended(inner: Any, kind: str, *methods: Callable[..., Any]) -> Any:
@@ -77,7 +77,7 @@ def detach(config: Any) -> Any:
         # Without this key, a delegate would keep its parent's thread in a checkpointer of its own.
         name: None if name == _CHECKPOINTER else item
         for name, item in detached["configurable"].items()
-        if name in (RUNTIME, _CHECKPOINTER) or not name.startswith(_INTERNAL)
+        if name in (RUNTIME, _CHECKPOINTER) or not name.startswith(INTERNAL)
     }
     if runtime := detached["configurable"].get(RUNTIME):
         detached["configurable"][RUNTIME] = runtime.override(stream_writer=discard)
@@ -168,7 +168,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         node = node_of(config)
         injected = _injected(tool_input, call)
         # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.
-        identity = digest([call, injected, {} if call.call_id else _own_settings(config)])
+        binding = binding_of(inner, is_local) if run_of(node) else None
+        identity = digest([call, injected, binding, {} if call.call_id else _own_settings(config)])
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
         source = _source_of(self)
@@ -239,7 +240,10 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             secrets = {name: settings.pop(name) for name in [*settings] if _SECRET.search(str(name))}
             key = digest([call.name, call.arguments, injected, enclosing_origin()])
             place = await once(
-                config, "defaults", f"place:{key}", lambda _: place_of(call.name, key, settings, context, secrets)
+                config,
+                "defaults",
+                f"place:{key}:{binding}",
+                lambda _: place_of(call.name, key, settings, context, secrets),
             )
         own_place.set(f"#{place}" if place else "")
         try:
@@ -291,7 +295,7 @@ def _states_in(input: Any, call: ToolCall) -> dict[str, Any]:
 def settings_of(config: Any) -> dict[str, bytes]:
     """Returns the application's data in a config."""
     return encoded_members(
-        {name: item for name, item in config["configurable"].items() if not name.startswith(_INTERNAL)}
+        {name: item for name, item in config["configurable"].items() if not name.startswith(INTERNAL)}
     )
 
 

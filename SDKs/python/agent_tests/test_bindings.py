@@ -1,0 +1,134 @@
+"""A node runs again, and calls tools of one name that are bound to different customers."""
+
+import collections
+import dataclasses
+
+import pytest
+from langchain.agents import create_agent
+from langchain_core.tools import BaseTool
+from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.types import Command, RetryPolicy, interrupt
+
+import flotilla
+from flotilla.langgraph import checkpointer, tool
+from shops import result_of
+from test_langgraph import THREAD, chat
+
+pytestmark = pytest.mark.flotilla
+ledger = collections.UserList()
+
+
+def credited(name):
+    ledger.append(name)
+    return name
+
+
+class Account:
+    def __init__(self, handle):
+        self.handle, self.calls = handle, 0
+
+    def credit(self) -> str:
+        """Credits."""
+        return credited(self.handle)
+
+
+class Credit(BaseTool):
+    name: str = "credit"
+    description: str = "Credits."
+    customer: str
+
+    def _run(self) -> str:
+        return credited(self.customer)
+
+
+@dataclasses.dataclass
+class Customer:
+    name: str
+
+
+def closure(read, **options):
+    def credit() -> str:
+        """Credits."""
+        return credited(read())
+
+    return tool(credit, **options)
+
+
+def with_object(name):
+    customer = Customer(name)
+    return closure(lambda: customer.name)
+
+
+DECLARED = {name: tool(Credit(customer=name)) for name in ("ann", "bob", "cy")}
+TOOLS = {
+    "text": lambda name: closure(lambda: name),
+    "object": with_object,
+    "method": lambda name: tool(Account(name).credit),
+    "field": lambda name: tool(Credit(customer=name)),
+    "module": DECLARED.get,
+}
+
+
+def retried(tool_for, *attempts):
+    async def pay(state, runtime):
+        names = attempts[runtime.execution_info.node_attempt - 1]
+        results = [await tool_for(name).ainvoke({}) for name in names]
+        if runtime.execution_info.node_attempt == 1:
+            raise ConnectionError
+        return {"messages": [" ".join(results)]}
+
+    async def ask(_):
+        return (await graph.ainvoke({"messages": []}))["messages"][-1].content
+
+    ledger.clear()
+    graph = StateGraph(MessagesState).add_node(pay, retry_policy=RetryPolicy(initial_interval=0.01))
+    graph = graph.add_edge(START, "pay").compile()
+    return ask
+
+
+@pytest.mark.parametrize("kind", TOOLS)
+async def test_each_customer_gets_its_own_result_and_no_call_repeats(kind):
+    assert await result_of(retried(TOOLS[kind], ["ann", "bob"], ["bob", "cy"])) == "bob cy"
+    assert ledger == ["ann", "bob", "cy"]
+
+
+async def test_an_at_most_once_tool_with_another_binding_cannot_take_the_place_of_a_call():
+    ask = retried(lambda name: closure(lambda: name, at_most_once=True), ["ann"], ["bob"])
+    with pytest.raises(flotilla.RunFailed, match="a node runs again"):
+        await result_of(ask)
+    assert ledger == ["ann"]
+
+
+async def test_a_change_inside_a_captured_object_makes_no_other_call():
+    def tool_for(_):
+        account.calls += 1
+        return tool(account.credit)
+
+    account = Account("ann")
+    assert await result_of(retried(tool_for, ["ann"], ["ann"])) == "ann"
+    assert ledger == ["ann"]
+
+
+@pytest.mark.parametrize("is_retry", [False, True])
+async def test_a_tool_may_capture_what_its_node_gets_or_builds(is_retry):
+    async def pay(state, config, runtime):
+        helper = create_agent(chat(), [])
+
+        def credit() -> str:
+            """Credits."""
+            return credited(bool(state and config and runtime and helper))
+
+        await tool(credit).ainvoke({})
+        if is_retry and runtime.execution_info.node_attempt == 1:
+            raise ConnectionError
+        interrupt("Go on?")
+
+    async def ask(_):
+        await graph.ainvoke({"messages": ["hello"]}, THREAD)
+        await graph.ainvoke(Command(resume=True), THREAD)
+
+    ledger.clear()
+    graph = StateGraph(MessagesState).add_node(pay, retry_policy=RetryPolicy(initial_interval=0.01))
+    graph = graph.add_edge(START, "pay").compile(checkpointer())
+    await result_of(ask)
+    assert ledger == [True]
