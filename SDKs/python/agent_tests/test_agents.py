@@ -300,3 +300,9 @@ async def test_an_error_with_many_long_texts_keeps_its_class(count: int) -> None
         return caught.value.code
 
     assert await result_of(ask) == 7
+
+
+async def test_an_approval_keeps_its_arguments_beside_a_number_that_the_engine_refuses() -> None:
+    async with started(lambda _: approval("pay", {"order": "A", "cents": 2**70}), replays=False) as run:
+        (request,) = await events_of(run, flotilla.agents.ApprovalRequest, 1)
+    assert request.arguments == {"order": "A", "cents": str(2**70)}

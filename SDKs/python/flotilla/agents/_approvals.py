@@ -18,7 +18,7 @@ from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOu
 from ._agent_runs import enclosing_origin, noting, origin, proceed
 from ._context_locks import Access, access
 from ._decisions import decisions
-from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, events, has_large_number
+from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, events, recordable
 from ._replay import count, digest
 from ._withdrawals import announcing_withdrawal, emit_in_step
 
@@ -119,7 +119,7 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
     async def emit(event: Event) -> None:
         await (emit_in_step(f"{event.type}:{id}", event) if is_replacement else events.emit(event))
 
-    shown = str(arguments) if has_large_number(arguments) else arguments
+    shown = recordable(arguments)
     # The encoding sorts sets.
     own = digest([origin.get(), parse(encode(shown))])
     is_replacement = await _replaces_another(name, own)

@@ -25,7 +25,7 @@ from ._context_locks import await_writers, lock_holders, lock_of
 from ._decisions import decisions
 from ._equal_requests import check_captures, place_of
 from ._errors import CallFailed, original, restore
-from ._events import ToolCall, ToolResult, events, has_large_number, well_formed, without_iterators
+from ._events import ToolCall, ToolResult, events, has_large_number, recordable, well_formed, without_iterators
 from ._outlines import outline
 from ._overtaken import Turn
 from ._replay import digest, settled
@@ -327,8 +327,10 @@ async def call_tool(
     )
     if not (shows_data := options.stream and not is_guarded.get()):
         call = dataclasses.replace(call, arguments=None)
-    elif len(arguments := _text(call.arguments)) > _SHOWN_MAX or has_large_number(call.arguments):
+    elif len(arguments := _text(call.arguments)) > _SHOWN_MAX:
         call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
+    else:
+        call = dataclasses.replace(call, arguments=recordable(call.arguments))
 
     async def announced() -> Any:
         if show:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import copy
+import json
 import math
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
@@ -115,6 +116,15 @@ def has_large_number(plain: object) -> bool:
     if isinstance(plain, float):
         return not math.isfinite(plain)
     return isinstance(plain, int) and not -(2**63) <= plain < 2**64
+
+
+def recordable(plain: Any) -> Any:
+    """Turns the numbers that the engine refuses into text."""
+    if not has_large_number(plain):
+        return plain
+    if isinstance(plain, dict):
+        return {key: recordable(item) for key, item in plain.items()}
+    return [*map(recordable, plain)] if isinstance(plain, list) else json.dumps(plain)
 
 
 async def emit_text(text: str) -> None:
