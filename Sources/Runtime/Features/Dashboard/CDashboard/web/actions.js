@@ -12,7 +12,7 @@ const controls = {
   resume: [(run) => run.status === "paused", "Resumes the run after its last recorded step."],
   cancel: [isOpen, "Requests cancellation. The workflow is notified, and may compensate its earlier steps."],
   terminate: [isOpen, "Terminates the run immediately. The workflow is not notified, and nothing is compensated."],
-  retry: [(run) => run.status === "failed", "Retries the run from the step that failed. Earlier results are kept."],
+  retry: [(run) => run.status === "failed", "Retries the run from the step that failed, even one that is at most once and may have had its effect. Earlier results are kept."],
 };
 
 /// Buttons for what this run's status and the viewer's role allow. Resume and Retry are beside their causes.
