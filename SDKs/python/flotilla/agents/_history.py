@@ -1,6 +1,6 @@
 """Keeps a framework's messages in a transcript."""
 
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from .._transcript_versions import versions_of
 from .._transcripts import Transcript
