@@ -3,10 +3,17 @@
 A binding holds only within one execution, and is not recorded.
 """
 
+import collections
 import contextlib
 import functools
 import inspect
+import itertools
+import numbers
+from datetime import date, time, timedelta
+from enum import Enum
+from pathlib import PurePath
 from typing import Any
+from uuid import UUID
 
 from langchain_core.tools import BaseTool
 from langgraph.prebuilt import ToolRuntime
@@ -14,11 +21,12 @@ from langgraph.runtime import Runtime
 
 from .._equal_values import SCALARS
 from ._captures import variables_of
-from ._context import all_members, encoded_members, is_client
+from ._context import all_members, is_client
 from ._langgraph_repeats import INTERNAL
 from ._replay import digest, local
 
-_DEPTH_MAX = 5
+_DEPTH_MAX, _WIDTH_MAX = 6, 1_000
+_VALUES = (str, bytes, numbers.Number, Enum, UUID, date, time, timedelta, PurePath)
 
 
 def _parts(value: Any) -> dict[Any, Any]:
@@ -31,8 +39,8 @@ def _parts(value: Any) -> dict[Any, Any]:
         return {"": value.func, **dict(enumerate(value.args)), **value.keywords}
     if inspect.ismethod(value):
         return {"": value.__func__, "self": value.__self__}
-    if isinstance(value, list | tuple):
-        return dict(enumerate(value))
+    if isinstance(value, list | tuple | set | frozenset | collections.deque):
+        return dict(enumerate(sorted(value, key=hash) if isinstance(value, set | frozenset) else value))
     if inspect.isfunction(value):
         own = inspect.unwrap(value)
         return {"": getattr(own, "__qualname__", ""), "=": getattr(own, "__defaults__", None), **variables_of(value)}
@@ -40,20 +48,17 @@ def _parts(value: Any) -> dict[Any, Any]:
 
 
 def _described(value: Any, depth: int) -> object:
-    if type(value) in SCALARS:
+    if type(value) in SCALARS or isinstance(value, _VALUES):
         return repr(value)
     if depth == _DEPTH_MAX:
         return None
 
     def content() -> object:
-        if not (callable(value) or isinstance(value, Runtime | ToolRuntime)) and (
-            encoded := encoded_members({"": value})
-        ):
-            return digest(encoded)
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
-            parts = [[str(name), _described(item, depth + 1)] for name, item in _parts(value).items()]
-            return digest([type(value).__name__, parts])
+            sample = itertools.islice((parts := _parts(value)).items(), _WIDTH_MAX)
+            described = [[_described(name, depth), _described(item, depth + 1)] for name, item in sample]
+            return digest([type(value).__name__, len(parts), described])
         return None
 
     if inspect.isroutine(value):
