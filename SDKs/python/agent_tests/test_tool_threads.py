@@ -1,13 +1,19 @@
 """`def` tools share the slots of `def` steps."""
 
 import asyncio
+import dataclasses
 import threading
 
+import agents
+import pydantic_ai
 import pytest
 
 import flotilla
-from flotilla.agents import ToolCall
-from shops import SHOPS, events_of
+import test_openai_agents as runners
+import test_pydantic_ai as typed
+from flotilla import _encoding, openai_agents
+from flotilla.agents import ToolCall, _left_threads
+from shops import SHOPS, events_of, result_of
 
 pytestmark = pytest.mark.flotilla
 
@@ -98,4 +104,57 @@ async def test_a_run_keeps_its_thread_until_a_call_times_out(name, caplog):
         assert len(node._host.threads._abandoned) == 1
         may_end.set()
     assert threads[0] is threads[1] is not threads[2]
+    caplog.clear()
+
+
+@dataclasses.dataclass
+class Wallet:
+    budget: int = 100
+
+
+def timing_out(name, is_released):
+    def charge(wallet):
+        is_released.wait(30)
+        wallet.budget -= 60
+
+    def typed_pay(ctx: pydantic_ai.RunContext[Wallet]) -> None:
+        charge(ctx.deps)
+
+    async def pay(ctx: agents.RunContextWrapper[Wallet]) -> None:
+        await asyncio.to_thread(charge, ctx.context)
+
+    async def ask(script):
+        wallet = Wallet()
+        if name == "pydantic-ai":
+            agent = typed.shop(tools=[pydantic_ai.Tool(typed_pay, name="pay", timeout=0.2)])
+            await agent.run(script, deps=wallet)
+        else:
+            agent = runners.shop(tools=[openai_agents.tool(agents.function_tool(pay, timeout=0.2))])
+            await openai_agents.run(agent, script, context=wallet)
+        return wallet.budget
+
+    return ask
+
+
+@pytest.mark.parametrize("name", ["pydantic-ai", "openai-agents"])
+async def test_the_thread_of_a_tool_that_has_timed_out_keeps_its_changes(name, monkeypatch):
+    def release(*args):
+        is_released.set()
+        return wait(*args)
+
+    is_released, wait = threading.Event(), _left_threads._wait
+    monkeypatch.setattr(_left_threads, "_wait", release)
+    assert await result_of(timing_out(name, is_released), "pay") == 40
+
+
+@pytest.mark.parametrize("name", ["pydantic-ai", "openai-agents"])
+async def test_the_log_names_a_tool_whose_thread_may_change_the_context_too_late(name, monkeypatch, caplog):
+    monkeypatch.setattr(_left_threads, "_WAIT_SECONDS", 0.05)
+    _encoding.warn.cache_clear()
+    is_released = threading.Event()
+    try:
+        assert await result_of(timing_out(name, is_released), "pay") == 100
+    finally:
+        is_released.set()
+    assert "has left a thread running" in caplog.text
     caplog.clear()

@@ -77,6 +77,8 @@ class Attempt(Work):
     check_nested: Callable[[str], None] | None = None
     #: Precedes each read of the idempotency key.
     check_key: Callable[[], None] | None = None
+    #: The calls in executors that the step itself has failed to cancel, if it watches them.
+    left_threads: list[concurrent.futures.Future[Any]] | None = None
     _threads_deadline = 0.0
 
     def __init__(
@@ -222,6 +224,12 @@ class Attempt(Work):
         if not was_aborted and (on_abort := self.on_abort):
             on_abort()
 
+    def watch_threads(self) -> list[concurrent.futures.Future[Any]]:
+        """Returns `left_threads`, which grows from now on."""
+        _watch_cancellations()
+        self.left_threads = []
+        return self.left_threads
+
     def _answer_after_threads(self, frame: bytes) -> None:
         """An undo must not overtake the effect of a thread."""
         if not all(future.done() for future in self.unstopped or ()):
@@ -317,8 +325,10 @@ def _watch_cancellations() -> None:
     @functools.wraps(original)
     def cancel(self: concurrent.futures.Future[Any]) -> bool:
         is_cancelled = original(self)
-        if not is_cancelled and (attempt := current.get()) and (unstopped := attempt.unstopped) is not None:
-            unstopped.append(self)
+        if not is_cancelled and (attempt := current.get()):
+            for watched in attempt.unstopped, attempt.left_threads:
+                if watched is not None:
+                    watched.append(self)
         return is_cancelled
 
     concurrent.futures.Future.cancel = cancel  # type: ignore[method-assign]

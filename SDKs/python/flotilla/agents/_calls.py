@@ -21,11 +21,12 @@ from ._agent_runs import UNRECORDED, enclosing_origin, interrupted, noting, orig
 from ._approvals import withdrawable
 from ._captures import watching_captures
 from ._context import Changes, lost
-from ._context_locks import await_writers, lock_holders, lock_of
+from ._context_locks import access, await_writers, lock_holders, lock_of
 from ._decisions import decisions
 from ._equal_requests import check_captures, place_of
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, recordable, well_formed, without_iterators
+from ._left_threads import awaiting_threads
 from ._outlines import outline
 from ._overtaken import Turn
 from ._replay import digest, settled
@@ -345,7 +346,11 @@ async def call_tool(
         return result
 
     async def attempt() -> Any:
-        async with thread_slot() if is_blocking else contextlib.nullcontext():
+        may_write = context is not None and access.get() not in (None, "reads")
+        async with (
+            thread_slot() if is_blocking else contextlib.nullcontext(),
+            awaiting_threads(call.name) if may_write else contextlib.nullcontext(),
+        ):
             return await announced()
 
     async def as_step(turn: Turn | None) -> Any:

@@ -12,16 +12,19 @@ import anyio
 from anyio.to_thread import run_sync
 from pydantic_ai import RunContext, _enqueue, _utils
 from pydantic_ai import durable_exec as durable
-from pydantic_ai.messages import ModelMessage
+from pydantic_ai.messages import ModelMessage, ModelResponse
 from pydantic_ai.usage import RunUsage, UsageLimits
 
 from ..errors import WrongState
 from ._aliases import copied, first_difference
 from ._calls import Body
+from ._left_threads import watched
 from ._tool_threads import has_slot
 
 #: A tool's own copy of the run's usage, which tells its delegates' requests from those of parallel tools.
 tool_usage: ContextVar[RunUsage | None] = ContextVar("flotilla.usage", default=None)
+#: The providers whose streams pydantic-ai takes as complete without a finish reason.
+_UNCHECKED = ("bedrock", "cohere", "groq", "huggingface")
 #: Refuse what the running step has changed in its `RunContext`.
 step_checks: ContextVar[list[Callable[[], None]]] = ContextVar("flotilla.checks")
 
@@ -118,6 +121,14 @@ def _with_parallel_tools(check: Callable[..., None]) -> Any:
     return checked
 
 
+def is_cut(streamed: object, response: ModelResponse) -> bool:
+    """Whether a stream has ended before its provider's last event."""
+    if any(kind.__module__.removeprefix("pydantic_ai.models.") in _UNCHECKED for kind in type(streamed).__mro__):
+        return response.finish_reason is None and "finish_reason" not in (response.provider_details or {})
+    # pydantic-ai fills in the missing finish reason of a chat completion.
+    return response.state == "incomplete" or not getattr(streamed, "_has_finish_reason", True)
+
+
 def is_def(function: Any) -> bool:
     """Whether pydantic-ai runs a function on a thread."""
     return function is not None and not _utils.is_async_callable(function)
@@ -125,7 +136,10 @@ def is_def(function: Any) -> bool:
 
 async def _run_sync(function: Callable[..., Any], *args: Any, **options: Any) -> Any:
     """A tool with a slot does not wait for anyio's limit. It keeps anyio's thread, which `from_thread` needs."""
-    return await run_sync(function, *args, **options | ({"limiter": anyio.CapacityLimiter(1)} if has_slot() else {}))
+    run = functools.partial(run_sync, **options | ({"limiter": anyio.CapacityLimiter(1)} if has_slot() else {}))
+    if options.get("abandon_on_cancel") and tool_usage.get() is not None:
+        return await watched(run, functools.partial(function, *args))
+    return await run(function, *args)
 
 
 def install() -> None:
