@@ -276,3 +276,12 @@ async def test_a_streamed_answer_of_anthropic_has_the_content_of_a_plain_one(blo
 
     claude = model(Blocks(messages=iter([blocks])))
     assert await result_of(ask, "hello") == content
+
+
+async def test_a_known_integration_must_end_its_stream_with_a_finish_reason():
+    class ChatGroq(Blocks):
+        pass
+
+    cut = model(ChatGroq(messages=iter([[{"type": "text", "text": "The refund is "}]])), retry=flotilla.Retry(1))
+    with pytest.raises(flotilla.RunFailed, match="require_finish_signal=False"):
+        await result_of(cut.ainvoke, "hello")

@@ -10,8 +10,9 @@ import openai
 import pytest
 from agents.mcp import MCPServerStdio
 from pydantic import BaseModel, Field
-from pydantic_ai import RunContext, Tool, ToolReturn
+from pydantic_ai import Agent, RunContext, Tool, ToolReturn
 from pydantic_ai.capabilities import Hooks
+from pydantic_ai.models.function import FunctionModel, FunctionStreamedResponse
 from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
 
 import flotilla
@@ -166,3 +167,17 @@ async def test_a_tool_may_change_a_context_that_has_only_defaults():
         return counter.count
 
     assert await result_of(ask, "visit; visit") == 2
+
+
+async def test_a_provider_that_does_not_notice_a_missing_finish_reason_is_retried(monkeypatch):
+    async def stream(*_):
+        requests.append(None)
+        yield "The refund is "
+
+    requests = []
+    monkeypatch.setattr(FunctionStreamedResponse, "__module__", "pydantic_ai.models.groq")
+    durability = Durability(retry=flotilla.Retry(2))
+    agent = Agent(FunctionModel(stream_function=stream), name="shop", capabilities=[durability])
+    with pytest.raises(flotilla.RunFailed, match="require_finish_signal=False"):
+        await result_of(output(agent), "hello")
+    assert len(requests) == 2

@@ -41,7 +41,7 @@ from .agents._decisions import decisions
 from .agents._outputs import with_defaults
 from .agents._pydantic_backend import Backend, Denied, call_of, identity_of
 from .agents._pydantic_outputs import Processing, output_functions, processing
-from .agents._pydantic_steps import detached, step_checks, tool_usage, unchangeable_messages
+from .agents._pydantic_steps import detached, is_cut, step_checks, tool_usage, unchangeable_messages
 from .agents._pydantic_toolsets import function_of
 from .agents._replay import stable_id
 from .agents._retries import check_finish, for_model, unfinished
@@ -263,9 +263,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         return self._emit_text if self._streams else self._event_stream_handler
 
     def _completed_stream_result(self, params: Any, model: Model, streamed: Any, response: Any, start: Any) -> Any:
-        # pydantic-ai fills in the missing finish reason of a chat completion.
-        is_cut = response.state == "incomplete" or not getattr(streamed, "_has_finish_reason", True)
-        if is_cut and self._requires_finish and not streamed.cancelled:
+        if is_cut(streamed, response) and self._requires_finish and not streamed.cancelled:
             raise ModelConnectionError(model_name=model.model_name, message=unfinished("Durability"), phase="read")
         try:
             check_finish((response.provider_details or {}).get("finish_reason"))

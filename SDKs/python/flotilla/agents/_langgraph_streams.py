@@ -19,6 +19,8 @@ from ._outputs import parsed
 #: LangChain raises a plain `ValueError` for an empty stream.
 EMPTY = "No generations found in stream."
 _NEVER_FINISHES = BaseChatModel._requires_finish_signal
+#: These integrations report a finish reason, but do not check for it.
+_FINISHING = ("ChatGoogleGenerativeAI", "ChatGroq", "ChatMistralAI")
 #: Gets the message IDs of the requests in an agent's node, and whether their text was hidden from readers.
 node_answers: ContextVar[dict[object, bool]] = ContextVar("flotilla.node_answers")
 
@@ -46,6 +48,9 @@ class Tokens(AsyncCallbackHandler):
 
     async def on_llm_new_token(self, token: Any, *, chunk: Any = None, **details: Any) -> None:
         self.has_streamed = True
+        # Gemini's answer to a blocked prompt has no finish reason.
+        if chunk and ((facts := chunk.message.response_metadata).get("prompt_feedback") or {}).get("block_reason"):
+            facts.setdefault("normalized_finish_reason", "refusal")
         self._write(str(chunk.text if chunk else token))
         self._calls += getattr(chunk.message, "tool_call_chunks", ()) if chunk else ()
 
@@ -152,7 +157,8 @@ def _is_call(block: object) -> bool:
 
 def prepared(chat: Any, tokens: Tokens) -> Any:
     """Requires a finish reason if the model's protocol has one. Asks any server of OpenAI's protocols for the usage."""
-    if chat.require_finish_signal is None and type(chat)._requires_finish_signal is not _NEVER_FINISHES:
+    is_known = any(base.__name__ in _FINISHING for base in type(chat).__mro__)
+    if chat.require_finish_signal is None and (is_known or type(chat)._requires_finish_signal is not _NEVER_FINISHES):
         chat = chat.model_copy(update={"require_finish_signal": True})
     if not any(base.__name__ == "BaseChatOpenAI" for base in type(chat).__mro__):
         return chat
