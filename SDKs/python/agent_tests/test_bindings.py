@@ -32,6 +32,11 @@ class Account:
         return credited(self.handle)
 
 
+class Client(Account):
+    def __del__(self):
+        pass
+
+
 class Credit(BaseTool):
     name: str = "credit"
     description: str = "Credits."
@@ -46,12 +51,12 @@ class Customer:
     name: str
 
 
-def closure(read, **options):
+def closure(read):
     def credit() -> str:
         """Credits."""
         return credited(read())
 
-    return tool(credit, **options)
+    return tool(credit)
 
 
 def with_object(name):
@@ -63,6 +68,7 @@ DECLARED = {name: tool(Credit(customer=name)) for name in ("ann", "bob", "cy")}
 TOOLS = {
     "text": lambda name: closure(lambda: name),
     "object": with_object,
+    "client": lambda name: tool(Client(name).credit),
     "method": lambda name: tool(Account(name).credit),
     "field": lambda name: tool(Credit(customer=name)),
     "module": DECLARED.get,
@@ -88,15 +94,34 @@ def retried(tool_for, *attempts):
 
 @pytest.mark.parametrize("kind", TOOLS)
 async def test_each_customer_gets_its_own_result_and_no_call_repeats(kind):
-    assert await result_of(retried(TOOLS[kind], ["ann", "bob"], ["bob", "cy"])) == "bob cy"
+    assert await result_of(retried(TOOLS[kind], ["ann", "bob"], ["bob", "ann", "cy"])) == "bob ann cy"
     assert ledger == ["ann", "bob", "cy"]
 
 
-async def test_an_at_most_once_tool_with_another_binding_cannot_take_the_place_of_a_call():
-    ask = retried(lambda name: closure(lambda: name, at_most_once=True), ["ann"], ["bob"])
-    with pytest.raises(flotilla.RunFailed, match="a node runs again"):
-        await result_of(ask)
+@pytest.mark.parametrize("kind", sorted(TOOLS.keys() - {"module"}))
+async def test_a_tool_with_another_binding_cannot_take_the_place_of_a_call(kind):
+    with pytest.raises(flotilla.RunFailed, match="pass a customer as an argument"):
+        await result_of(retried(TOOLS[kind], ["ann"], ["bob"]))
     assert ledger == ["ann"]
+
+
+async def test_another_tool_of_a_module_is_called_although_it_has_the_same_name():
+    assert await result_of(retried(DECLARED.get, ["ann"], ["bob"])) == "bob"
+
+
+async def test_an_inline_tool_may_assign_a_variable_of_the_workflow():
+    async def ask(script):
+        async def credit() -> str:
+            """Credits."""
+            nonlocal spent
+            spent += 10
+            return "ann"
+
+        spent, own = 0, tool(credit, inline=True)
+        await retried(lambda _: own, ["ann"], ["ann"])(script)
+        return spent
+
+    assert await result_of(ask) == 10
 
 
 async def test_a_change_inside_a_captured_object_makes_no_other_call():
@@ -116,7 +141,7 @@ async def test_a_tool_may_capture_what_its_node_gets_or_builds(is_retry):
 
         def credit() -> str:
             """Credits."""
-            return credited(bool(state and config and runtime and helper))
+            return credited(bool(state["messages"] and config and runtime and helper))
 
         await tool(credit).ainvoke({})
         if is_retry and runtime.execution_info.node_attempt == 1:
@@ -125,7 +150,7 @@ async def test_a_tool_may_capture_what_its_node_gets_or_builds(is_retry):
 
     async def ask(_):
         await graph.ainvoke({"messages": ["hello"]}, THREAD)
-        await graph.ainvoke(Command(resume=True), THREAD)
+        await graph.ainvoke(Command(resume=True, update={"messages": ["yes"]}), THREAD)
 
     ledger.clear()
     graph = StateGraph(MessagesState).add_node(pay, retry_policy=RetryPolicy(initial_interval=0.01))

@@ -138,12 +138,13 @@ def timing_out(name, is_released):
 
 @pytest.mark.parametrize("name", ["pydantic-ai", "openai-agents"])
 async def test_the_thread_of_a_tool_that_has_timed_out_keeps_its_changes(name, monkeypatch):
-    def release(*args):
+    def release():
         is_released.set()
-        return wait(*args)
+        return _left_threads.await_threads()
 
-    is_released, wait = threading.Event(), _left_threads._wait
-    monkeypatch.setattr(_left_threads, "_wait", release)
+    is_released = threading.Event()
+    for module in "_openai_tools", "_pydantic_backend":
+        monkeypatch.setattr(f"flotilla.agents.{module}.await_threads", release)
     assert await result_of(timing_out(name, is_released), "pay") == 40
 
 

@@ -26,7 +26,7 @@ from ._decisions import decisions
 from ._equal_requests import check_captures, place_of
 from ._errors import CallFailed, original, restore
 from ._events import ToolCall, ToolResult, events, has_large_number, recordable, well_formed, without_iterators
-from ._left_threads import awaiting_threads
+from ._left_threads import watching_threads
 from ._outlines import outline
 from ._overtaken import Turn
 from ._replay import digest, settled
@@ -347,11 +347,9 @@ async def call_tool(
 
     async def attempt() -> Any:
         may_write = context is not None and access.get() not in (None, "reads")
-        async with (
-            thread_slot() if is_blocking else contextlib.nullcontext(),
-            awaiting_threads(call.name) if may_write else contextlib.nullcontext(),
-        ):
-            return await announced()
+        async with thread_slot() if is_blocking else contextlib.nullcontext():
+            with watching_threads(call.name) if may_write else contextlib.nullcontext():
+                return await announced()
 
     async def as_step(turn: Turn | None) -> Any:
         changes = Changes(context)

@@ -15,8 +15,7 @@ from ._outlines import outline, state_of
 _PLAIN = (list, tuple, dict, set, str, int, float, Decimal, date, Enum, type(None))
 
 
-def variables_of(function: Any) -> dict[str, object]:
-    """Returns the variables that a function captures, or the members of a method's object."""
+def _variables(function: Any) -> dict[str, object]:
     if inspect.ismethod(function):
         return {f"self.{name}": item for name, item in public_members(function.__self__).items()}
     values: dict[str, object] = {}
@@ -29,10 +28,10 @@ def variables_of(function: Any) -> dict[str, object]:
 
 
 def captured(function: object) -> dict[str, bytes]:
-    """Returns the JSON of those."""
+    """Returns the JSON of the variables that a function captures, or of the members of a method's object."""
     # Another thread may change them meanwhile.
     with contextlib.suppress(RuntimeError):
-        return encoded_members(variables_of(function))
+        return encoded_members(_variables(function))
     return {}
 
 
@@ -40,7 +39,7 @@ def _watched(function: object) -> dict[str, object]:
     """Also has the plain members of the captured objects that lack JSON."""
     data: dict[str, object] = {**captured(function)}
     with contextlib.suppress(RuntimeError):
-        for name, item in variables_of(function).items():
+        for name, item in _variables(function).items():
             if name not in data and not inspect.isclass(item) and not inspect.ismodule(item):
                 data[name] = state_of(item)
                 members = public_members(item).items()

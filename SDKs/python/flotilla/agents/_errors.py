@@ -89,12 +89,14 @@ def _describe(problem: Exception, size: int, body_max: int | None = None) -> dic
     if isinstance(problem, ValidationError):
         return _describe_invalid(problem)
     attributes = {name: item for name, item in vars(problem).items() if not name.startswith("__")}
+    # Private bytes may be a key.
+    plain = {name: item for name, item in attributes.items() if not (name[:1] == "_" and isinstance(item, bytes))}
     described: dict[str, Any] = {
         "classes": [_name(kind) for kind in type(problem).__mro__ if issubclass(kind, Exception)],
         "args": _small(problem.args, size, [well_formed(_cut(str(problem), size))]),
         "text": well_formed(_cut(str(problem), min(size, _TEXT_MAX))),
         "attributes": {name: _small(item, size) for name, item in attributes.items()},
-        "typed": {name: form for name, item in attributes.items() if (form := typed_form(item, size))},
+        "typed": {name: form for name, item in plain.items() if (form := typed_form(item, size))},
     }
     if any(forms := [typed_form(each, size) for each in problem.args]):
         described |= {"args": [_small(each, size, _cut(str(each), size)) for each in problem.args], "typedArgs": forms}

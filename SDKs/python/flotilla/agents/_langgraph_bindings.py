@@ -1,10 +1,11 @@
-"""Tells tools of one name apart when a node runs again, because each may be bound to another customer.
+"""Describes what a tool that workflow code has declared is bound to, such as a customer.
 
-A binding holds only within one execution, and is not recorded.
+When a node runs again, a call with another binding may be a new one or a repeat, so it cannot replace a finished one.
 """
 
 import collections
 import contextlib
+import dis
 import functools
 import inspect
 import itertools
@@ -19,56 +20,77 @@ from langchain_core.tools import BaseTool
 from langgraph.prebuilt import ToolRuntime
 from langgraph.runtime import Runtime
 
-from .._equal_values import SCALARS
-from ._captures import variables_of
+from ._aliases import parts_of
 from ._context import all_members, is_client
-from ._langgraph_repeats import INTERNAL
+from ._langgraph_inputs import has_messages, words_of
+from ._langgraph_repeats import node_input
 from ._replay import digest, local
 
-_DEPTH_MAX, _WIDTH_MAX = 6, 1_000
-_VALUES = (str, bytes, numbers.Number, Enum, UUID, date, time, timedelta, PurePath)
+_DEPTH_MAX, _WIDTH_MAX, _VALUES_MAX = 6, 100, 2_000
+_SINGLE = (str, bytes, numbers.Number, Enum, UUID, date, time, timedelta, PurePath, type(None))
 
 
-def _parts(value: Any) -> dict[Any, Any]:
-    # The rest of these describes one run of the node.
-    if isinstance(value, Runtime | ToolRuntime):
-        return {"": value.context}
-    if isinstance(value, dict) and isinstance(settings := value.get("configurable"), dict):
-        return {name: item for name, item in settings.items() if not str(name).startswith(INTERNAL)}
+def _variables(function: Any) -> dict[str, object]:
+    """Leaves out those that the function assigns. Of its node's state, it has the keys that the function names."""
+    code, values = function.__code__, dict[str, object]()
+    assigned = {each.argval for each in dis.get_instructions(code) if each.opname == "STORE_DEREF"}
+    for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
+        # The variable may be unset.
+        with contextlib.suppress(ValueError):
+            if (value := cell.cell_contents) is node_input.get():
+                state, words = parts_of(value) or {}, words_of(code)
+                value = {key: item for key, item in state.items() if key in words and not has_messages(item)}
+            values |= {} if name in assigned else {name: value}
+    return values
+
+
+def _parts(value: Any) -> Any:
+    # `inputs_of` compares the context and the config.
+    if isinstance(value, Runtime | ToolRuntime) or (isinstance(value, dict) and "configurable" in value):
+        return {}
     if isinstance(value, functools.partial):
-        return {"": value.func, **dict(enumerate(value.args)), **value.keywords}
+        return [value.func, value.args, value.keywords]
     if inspect.ismethod(value):
-        return {"": value.__func__, "self": value.__self__}
-    if isinstance(value, list | tuple | set | frozenset | collections.deque):
-        return dict(enumerate(sorted(value, key=hash) if isinstance(value, set | frozenset) else value))
+        return [value.__func__, value.__self__]
     if inspect.isfunction(value):
-        own = inspect.unwrap(value)
-        return {"": getattr(own, "__qualname__", ""), "=": getattr(own, "__defaults__", None), **variables_of(value)}
-    return {} if is_client(value) or inspect.isclass(value) or inspect.ismodule(value) else all_members(value)
+        return {"": value.__qualname__, "=": value.__defaults__, "*": value.__kwdefaults__, **_variables(value)}
+    if isinstance(value, set | frozenset):
+        return sorted(value, key=hash)
+    if isinstance(value, dict | list | tuple | collections.deque):
+        return value
+    members = {} if inspect.isclass(value) or inspect.ismodule(value) else all_members(value)
+    return {name: item for name, item in members.items() if isinstance(item, _SINGLE) or not is_client(value)}
 
 
-def _described(value: Any, depth: int) -> object:
-    if type(value) in SCALARS or isinstance(value, _VALUES):
-        return repr(value)
-    if depth == _DEPTH_MAX:
+class _Description:
+    def __init__(self) -> None:
+        self._room = _VALUES_MAX
+
+    def of(self, value: object, depth: int = 0) -> object:
+        self._room -= 1
+        # A value may be a dead proxy, or change on another thread.
+        with contextlib.suppress(Exception):
+            if isinstance(value, _SINGLE):
+                return repr(value)
+            if depth == _DEPTH_MAX or self._room <= 0:
+                return None
+            if inspect.isroutine(value):
+                return self._content(value, depth)
+            # An object that outlives a run of the node may change, and is still the same. The entry keeps it alive.
+            room = self._room
+            _, content, cost = local(
+                ("binding", id(value)), lambda: (value, self._content(value, depth), room - self._room)
+            )
+            self._room = room - cost
+            return content
         return None
 
-    def content() -> object:
-        # Another thread may change a shared object meanwhile.
-        with contextlib.suppress(RuntimeError):
-            sample = itertools.islice((parts := _parts(value)).items(), _WIDTH_MAX)
-            described = [[_described(name, depth), _described(item, depth + 1)] for name, item in sample]
-            return digest([type(value).__name__, len(parts), described])
-        return None
-
-    if inspect.isroutine(value):
-        return content()
-    # An object that outlives a run of the node may change, and is still the same. The entry keeps its ID unique.
-    return local(("binding", id(value)), lambda: (value, content()))[1]
+    def _content(self, value: object, depth: int) -> str:
+        parts = _parts(value)
+        sample = [*itertools.islice(parts.items() if isinstance(parts, dict) else enumerate(parts), _WIDTH_MAX)]
+        return digest([len(parts), [[self.of(name, depth), self.of(item, depth + 1)] for name, item in sample]])
 
 
-def binding_of(tool: BaseTool, is_local: bool) -> object:
-    """Stands for a tool beyond its name. One that workflow code has declared is a new object in each run of a node."""
-    if not is_local:
-        return id(tool)
-    return _described(getattr(tool, "coroutine", None) or getattr(tool, "func", None) or tool, 0)
+def binding_of(tool: BaseTool) -> str:
+    """Returns a digest that holds only within one execution."""
+    return digest(_Description().of(getattr(tool, "coroutine", None) or getattr(tool, "func", None) or tool))

@@ -47,6 +47,7 @@ from ._langgraph_repeats import (
     check_retry,
     failed_tasks,
     interrupted_tasks,
+    node_input,
     node_of,
     outer_nodes,
     run_of,
@@ -173,14 +174,15 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
 
 
 @contextlib.contextmanager
-def _in_node(config: Any) -> Iterator[None]:
-    outer, holders = running_node.get(), enclosing_requests.get()
+def _in_node(config: Any, input: object) -> Iterator[None]:
+    outer, holders, given = running_node.get(), enclosing_requests.get(), node_input.get()
     asking: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
     if in_workflow() and config and "configurable" in config and (run := run_of(config)):
         running_node.set(config)
         if (own := requests_of(config).setdefault(run.task_id, Requests())) not in holders:
             enclosing_requests.set((*holders, own))
         if SCRATCHPAD in config["configurable"] and (outer is None or run_of(outer) is not run):
+            node_input.set(input)
             answers_of(run.task_id).attach(config["configurable"])
             asking = answers_of(run.task_id).asking_as(None)
     try:
@@ -188,17 +190,18 @@ def _in_node(config: Any) -> Iterator[None]:
             yield
     finally:
         running_node.set(outer)
+        node_input.set(given)
         enclosing_requests.set(holders)
 
 
 async def _invoke_node(self: RunnableSeq, input: Any, config: Any = None, **kwargs: Any) -> Any:
-    with _in_node(config):
+    with _in_node(config, input):
         return await _invoke(self, input, config, **kwargs)
 
 
 async def _stream_node(self: RunnableSeq, input: Any, config: Any = None, **kwargs: Any) -> AsyncIterator[Any]:
     inner: Any = _stream(self, input, config, **kwargs)
-    with _in_node(config):
+    with _in_node(config, input):
         async with contextlib.aclosing(inner):
             async for part in inner:
                 yield part

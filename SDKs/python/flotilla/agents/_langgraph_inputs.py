@@ -42,16 +42,16 @@ def _used(function: Any, runtimes: list[str]) -> set[str]:
     return used
 
 
-def _words(code: Any) -> set[object]:
+def words_of(code: Any) -> set[object]:
     """Returns the attributes and the texts that a function names."""
-    nested = (_words(each) for each in code.co_consts if inspect.iscode(each))
+    nested = (words_of(each) for each in code.co_consts if inspect.iscode(each))
     return {*code.co_names, *(each for each in code.co_consts if isinstance(each, str))}.union(*nested)
 
 
 def _data(source: str, members: dict[Any, Any]) -> _Data:
-    kept = {key: item for key, item in members.items() if key not in _MANAGED and not _has_messages(item)}
+    kept = {key: item for key, item in members.items() if key not in _MANAGED and not has_messages(item)}
     data: _Data = {(source, key): hash(item) for key, item in encoded_members(kept).items()}
-    return data | {(source, key): (len(item), _latest(item)) for key, item in members.items() if _has_messages(item)}
+    return data | {(source, key): (len(item), _latest(item)) for key, item in members.items() if has_messages(item)}
 
 
 def _has_grown(before: object, after: object) -> bool:
@@ -65,7 +65,8 @@ def _latest(messages: Any) -> object:
     return digest([(str(each.text), [call["args"] for call in getattr(each, "tool_calls", ())]) for each in latest])
 
 
-def _has_messages(value: object) -> bool:
+def has_messages(value: object) -> bool:
+    """Whether a value is a conversation."""
     return isinstance(value, list) and any(isinstance(each, BaseMessage) for each in value[:1])
 
 
@@ -115,7 +116,7 @@ def inputs_of(
         if earlier.run is run or (run.node_attempt > 1 and _is_same_start(earlier.run, run)):
             return earlier
         changes, code = earlier.changes(own), getattr(inspect.unwrap(function), "__code__", None)
-        words = _words(code) if code is not None else set()
+        words = words_of(code) if code is not None else set()
         read = [key for key in changes if key[0] == "argument" or (key[0] in used and key[1] in words)]
         read = [key for key in read if not _has_grown(earlier.data.get(key), own.data[key])]
         # The tool has done without an added key.

@@ -173,7 +173,8 @@ class _Node:
             if is_bypassed and (each.is_tool or each.precedes_tool) and not each.has_failed:
                 return (
                     "with another system prompt, model, injected argument or captured variable, "
-                    "which could repeat its tool calls; build those in an earlier node"
+                    "which could repeat its tool calls; build those in an earlier node, "
+                    "or pass a customer as an argument"
                 )
             is_earlier = each.unrepeatable == unrepeatable != "" and each.run_number < self.number_of(run)
             has_run = each.may_have_worked or (each.started and run.node_attempt > 1)

@@ -9,13 +9,13 @@ from ._replay import local
 
 RUNTIME = "__pregel_runtime"
 SCRATCHPAD = "__pregel_scratchpad"
-#: The starts of the keys that LangGraph adds to a `configurable`.
-INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 
 #: The configs of the nodes that run the current graph, from the outermost.
 outer_nodes: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.outer_nodes", default=())
 #: The config of the running node.
 running_node: ContextVar[Any] = ContextVar("flotilla.running_node", default=None)
+#: The state that it has got.
+node_input: ContextVar[object] = ContextVar("flotilla.node_input", default=None)
 
 
 def run_of(config: Any) -> Any:

@@ -45,7 +45,7 @@ from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
 from ._langgraph_inputs import inputs_of
 from ._langgraph_nodes import once
-from ._langgraph_repeats import INTERNAL, RUNTIME, check_start, node_of, run_of, running_node
+from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
 from ._langgraph_states import GivenState, StateCopies
 from ._langgraph_streams import is_hidden
@@ -56,6 +56,7 @@ from ._writers import access_of, tool_finders
 
 #: Names the settings that an operator may rotate before a retry.
 _SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
+_INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 _CHECKPOINTER = "__pregel_checkpointer"
 
 
@@ -77,7 +78,7 @@ def detach(config: Any) -> Any:
         # Without this key, a delegate would keep its parent's thread in a checkpointer of its own.
         name: None if name == _CHECKPOINTER else item
         for name, item in detached["configurable"].items()
-        if name in (RUNTIME, _CHECKPOINTER) or not name.startswith(INTERNAL)
+        if name in (RUNTIME, _CHECKPOINTER) or not name.startswith(_INTERNAL)
     }
     if runtime := detached["configurable"].get(RUNTIME):
         detached["configurable"][RUNTIME] = runtime.override(stream_writer=discard)
@@ -168,8 +169,10 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         node = node_of(config)
         injected = _injected(tool_input, call)
         # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.
-        binding = binding_of(inner, is_local) if run_of(node) else None
-        identity = digest([call, injected, binding, {} if call.call_id else _own_settings(config)])
+        identity = digest(
+            [call, injected, None if is_local else id(inner), {} if call.call_id else _own_settings(config)]
+        )
+        binding = binding_of(inner) if is_local and run_of(node) else ""
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
         source = _source_of(self)
@@ -222,7 +225,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 # The approval does not cover another call.
                 key, detail = identity, versioned
             with keeping_changes(node, call.name, identity, source if options.inline else None, context):
-                outcome = await once(config, "tool", key, start, not options.at_most_once, detail, call.name)
+                outcome = await once(config, "tool", key, start, not options.at_most_once, detail + binding, call.name)
             if isinstance(outcome, _Denied):
                 return denied(outcome.answer)
             if inputs is not None:
@@ -242,13 +245,15 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             place = await once(
                 config,
                 "defaults",
-                f"place:{key}:{binding}",
+                f"place:{key}",
                 lambda _: place_of(call.name, key, settings, context, secrets),
             )
         own_place.set(f"#{place}" if place else "")
         try:
             asking = functools.partial(approve, call, timeout)
-            if needs_approval and not (answer := await once(config, "approval", identity, lambda _: asking())):
+            if needs_approval and not (
+                answer := await once(config, "approval", identity, lambda _: asking(), detail=binding)
+            ):
                 return denied(answer)
             state = GivenState({} if options.inline else _states_in(tool_input, call))
             return await (result() if options.inline else with_callbacks(self, tool_input, kwargs, result))
@@ -295,7 +300,7 @@ def _states_in(input: Any, call: ToolCall) -> dict[str, Any]:
 def settings_of(config: Any) -> dict[str, bytes]:
     """Returns the application's data in a config."""
     return encoded_members(
-        {name: item for name, item in config["configurable"].items() if not name.startswith(INTERNAL)}
+        {name: item for name, item in config["configurable"].items() if not name.startswith(_INTERNAL)}
     )
 
 

@@ -3,47 +3,39 @@
 import asyncio
 import concurrent.futures
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 from .. import _attempts
 from .._encoding import warn
-from ..errors import FlotillaError
 
 _WAIT_SECONDS = 10.0
 _POLL_SECONDS = 0.02
 
 
-async def _wait(threads: list[concurrent.futures.Future[Any]]) -> bool:
+async def await_threads() -> None:
+    """In a tool's step: follows the timeout that its framework has set."""
+    threads = getattr(_attempts.current.get(), "left_threads", None) or ()
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(_WAIT_SECONDS):
             while not all(each.done() for each in threads):
                 await asyncio.sleep(_POLL_SECONDS)
-            return True
-    return False
 
 
-@contextlib.asynccontextmanager
-async def awaiting_threads(tool: str) -> AsyncIterator[None]:
+@contextlib.contextmanager
+def watching_threads(tool: str) -> Iterator[None]:
     """Encloses the function of a tool that may change its context."""
-
-    async def finish() -> None:
-        if threads and not await _wait(threads):
-            warn(
-                f"tool '{tool}' has left a thread running, whose later changes to the context are lost; "
-                "give the call on that thread a timeout of its own, or change the context before it"
-            )
-
     attempt = _attempts.current.get()
     assert attempt is not None
     threads = attempt.watch_threads()
     try:
         yield
-    except Exception as problem:
-        if not isinstance(problem, FlotillaError):
-            await finish()
-        raise
-    await finish()
+    finally:
+        if not attempt.is_aborted and not all(each.done() for each in threads):
+            warn(
+                f"tool '{tool}' has left a thread running, whose later changes to the context are lost; "
+                "give the call on that thread a timeout of its own, or change the context before it"
+            )
 
 
 async def watched(run: Callable[[Callable[[], Any]], Awaitable[Any]], function: Callable[[], Any]) -> Any:

@@ -54,6 +54,7 @@ from ._calls import (
 from ._context import own_context
 from ._context_locks import await_writers, lock_of, outer_turn
 from ._events import ToolCall
+from ._left_threads import await_threads
 from ._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from ._replay import digest
 from ._set_fields import lost_set_fields, with_set_fields
@@ -250,6 +251,8 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                 if not timer.expired():
                     raise
                 outcome = {"output": "ToolTimeoutError", "hasTimedOut": True}
+                if not self._options.at_most_once:
+                    await await_threads()
             for name in (name for name, item in _members_of(ctx.agent).items() if members.get(name) != item):
                 warn(
                     f"{name} of an agent has changed while its tool '{call.name}' ran, and a restart undoes that; "

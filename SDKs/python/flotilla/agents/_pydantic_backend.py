@@ -27,6 +27,7 @@ from ._context import encoded_members
 from ._context_locks import Access
 from ._equal_requests import occasion
 from ._events import ToolCall
+from ._left_threads import await_threads
 from ._outputs import argument_defaults, restored
 from ._pydantic_results import returned, typed, with_base64, with_type
 from ._pydantic_sessions import current_sessions, relisted
@@ -213,8 +214,10 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             returned.set([])
             relisted.set(changed := list[object]())
             outcome = await counting(ctx, body)
-            if options.at_most_once and outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):
-                raise interrupted(name)
+            if outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):
+                if options.at_most_once:
+                    raise interrupted(name)
+                await await_threads()
             outcome = with_type(None if is_dynamic else function, outcome)
             return outcome | ({_RELISTS: True} if changed else {})
 
