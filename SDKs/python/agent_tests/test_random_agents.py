@@ -157,7 +157,7 @@ async def approve_all(run: flotilla.Run[Any], dice: random.Random) -> None:
 
 @pytest.mark.parametrize("name", SHOPS)
 @pytest.mark.parametrize("seed", SEEDS)
-async def test_each_call_counts_once_and_reaches_its_own_agent(name, seed, server):
+async def test_each_call_counts_once_and_reaches_its_own_agent(name, seed, server, caplog):
     dice, started, ended, outputs = random.Random(seed), [], [], []
     program, disturbances = program_of(dice), dice.choices(["pause", "failure"], k=dice.randint(1, 4))
     print(f"seed {seed}: {program} with {disturbances}")
@@ -208,6 +208,8 @@ async def test_each_call_counts_once_and_reaches_its_own_agent(name, seed, serve
     # A failed group interrupts its other tools, possibly after their effects and before their frameworks return.
     may_repeat = retries and re.search("'group'|'map'", str(program))
     assert set(used) <= set(ended) if may_repeat else sorted(used) == sorted(ended)
+    if may_repeat:
+        caplog.records[:] = [each for each in caplog.records if "interrupted, and has lost" not in each.getMessage()]
 
 
 @pytest.mark.parametrize(("name", "seed"), sorted({*itertools.product(SHOPS, SEEDS), *BATCH_REGRESSIONS}))
