@@ -3,6 +3,7 @@
 LangGraph numbers a node's interrupts by arrival, and keeps a list of answers. Parallel calls arrive in any order.
 """
 
+import collections
 import contextlib
 import itertools
 import sys
@@ -12,6 +13,7 @@ from typing import Any
 
 from langgraph.errors import GraphInterrupt
 
+from .._execution import running
 from ..errors import WrongState
 from ._agent_runs import noting
 from ._langgraph_repeats import SCRATCHPAD
@@ -64,6 +66,8 @@ class _Answers:
         self._askers, self._served = set[object](), set[object]()
         self._take_unaddressed: Callable[[bool], Any] = lambda _: None
         self._checkpoints: object = None
+        #: The interrupts of this run, by the places of their branches.
+        self.passed = collections.Counter[tuple[int, ...]]()
 
     def attach(self, settings: dict[str, Any]) -> None:
         """Precedes a run of the node."""
@@ -73,6 +77,7 @@ class _Answers:
         )
         self._values[:] = pad.resume
         self._askers.clear()
+        self.passed.clear()
         # Going back to an earlier checkpoint drops answers.
         del self._questions[len(self._values) + 1 :]
         if pad.get_null_resume != self._unaddressed:
@@ -106,6 +111,8 @@ class _Answers:
         """Tells `interrupt` the position of its answer."""
         asker, counter = _asker.get()
         question = asker, next(counter)
+        if (execution := running()) is not None:
+            self.passed[execution.branch().places] += 1
         # An answer may precede any question, as after a breakpoint.
         if self._saved is None and (value := self._take_unaddressed(True)) is not None:
             self._values.append(value)

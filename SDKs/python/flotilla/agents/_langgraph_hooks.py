@@ -40,7 +40,7 @@ from ._calls import is_in_agent_step, refuse, refuse_in_step
 from ._langgraph_answers import answers_of
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids
-from ._langgraph_nodes import has_idle_timeout
+from ._langgraph_nodes import check_end, has_idle_timeout
 from ._langgraph_repeats import (
     RUNTIME,
     SCRATCHPAD,
@@ -177,17 +177,21 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
 def _in_node(config: Any, input: object) -> Iterator[None]:
     outer, holders, given = running_node.get(), enclosing_requests.get(), node_input.get()
     asking: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
+    started = None
     if in_workflow() and config and "configurable" in config and (run := run_of(config)):
         running_node.set(config)
         if (own := requests_of(config).setdefault(run.task_id, Requests())) not in holders:
             enclosing_requests.set((*holders, own))
         if SCRATCHPAD in config["configurable"] and (outer is None or run_of(outer) is not run):
+            started = run
             node_input.set(input)
             answers_of(run.task_id).attach(config["configurable"])
             asking = answers_of(run.task_id).asking_as(None)
     try:
         with asking:
             yield
+        if started is not None:
+            check_end(started)
     finally:
         running_node.set(outer)
         node_input.set(given)

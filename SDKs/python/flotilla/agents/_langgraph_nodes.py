@@ -20,6 +20,7 @@ from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
 from ._calls import refuse
 from ._langgraph_answers import answers_of
+from ._langgraph_order import Position, Progress, refuse_equal
 from ._langgraph_repeats import SCRATCHPAD, failed_tasks, interrupted_tasks, node_of, run_of, running_node
 from ._replay import YIELDS_MAX, count, local
 
@@ -50,6 +51,8 @@ class _Call:
     run_number: int
     #: The name of the tool, if it is at most once.
     unrepeatable: str
+    #: That of a tool's call without an ID.
+    position: Position | None
     #: Whether a fallback or a second try has made up for the call's failure.
     is_handled: bool = False
     #: Whether the node has called a tool after this call.
@@ -126,6 +129,8 @@ class _Node:
         self.calls: dict[_Slot, _Call] = {}
         #: The model requests that neither a tool's result nor an interrupt has followed.
         self.unused: list[_Slot] = []
+        #: Of the branches that have called tools directly, by the number of a run and their places.
+        self.progress = collections.defaultdict[int, dict[tuple[int, ...], Progress]](dict)
 
     def taken(self, run: Any) -> dict[object, set[int]]:
         """Returns a run's occurrences of each call. LangGraph makes a new `ExecutionInfo` whenever it starts a node."""
@@ -181,9 +186,18 @@ class _Node:
             if is_earlier and has_run and not self._is_reached(run, slot):
                 return (
                     f"without its earlier call of at-most-once tool '{unrepeatable}', which a new call could repeat; "
-                    "keep that call and its messages the same, or interrupt in a node of its own"
+                    "keep that call and its messages the same, or make it in a node of its own"
                 )
         return None
+
+    def check_end(self, run: Any) -> None:
+        """Refuses the end of a run that has got the results of some equal calls, and has left out others."""
+        taken, number = self.taken(run), self.number_of(run)
+        earlier = {slot: each for slot, each in self.calls.items() if each.position and each.run_number < number}
+        reused = {(key, each.detail) for (key, index), each in earlier.items() if index in taken[key]}
+        for (key, index), each in earlier.items():
+            if each.position and index not in taken[key] and (key, each.detail) in reused:
+                refuse_equal(each.position.tool)
 
     async def check_new_tool(self, run: Any, unrepeatable: str) -> None:
         """Refuses a tool call that may stand for an earlier one, because that or a call before it has changed."""
@@ -195,6 +209,16 @@ class _Node:
             if not (steps := _open_steps(run)):
                 raise WrongState(f"a node runs again {risk}")
             await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
+
+
+def _node_of(run: Any) -> _Node:
+    return local(("node", run.checkpoint_ns, run.task_id), _Node)
+
+
+def check_end(run: Any) -> None:
+    """Follows a run of a node that has returned."""
+    if run.node_attempt > 1 or run.task_id in interrupted_tasks() or run.task_id in failed_tasks():
+        _node_of(run).check_end(run)
 
 
 def _open_steps(run: Any) -> list[Call]:
@@ -233,6 +257,7 @@ async def once(
     repeats_failure: bool = True,
     detail: str = "",
     name: str = "",
+    is_direct: bool = False,
 ) -> Any:
     """Calls `start` with a config, unless an earlier run of the node has made this occurrence of the call."""
     proceed()
@@ -241,11 +266,14 @@ async def once(
     run = run_of(config := node_of(config))
     if run is None or SCRATCHPAD not in config["configurable"]:
         return await start(config)
-    node = local(("node", run.checkpoint_ns, run.task_id), _Node)
+    node = _node_of(run)
     key, branch = (_parent.get(), kind, identity), required("a node").branch()
     slot = key, node.occurrence(run, key, branch.places, detail)
     failed = [each for index in range(slot[1]) if (each := node.calls.get((key, index))) and each.has_failed]
     node.taken(run)[key].add(slot[1])
+    branches = node.progress[node.number_of(run)]
+    progress = branches.setdefault(branch.places, Progress()) if is_direct else Progress()
+    position = progress.advance(name, answers_of(run.task_id).passed[branch.places]) if is_direct else None
     drawn: list[tuple[str, int]] = []
     started: list[asyncio.Task[Any]] = []
 
@@ -287,6 +315,8 @@ async def once(
         # The answer to an interrupt is no retry.
         repeats_failure = repeats_failure and run.task_id not in interrupted_tasks()
     if known is None or (repeats_failure and known.has_failed and not known.is_handled):
+        if position:
+            progress.note_new(known.position if known else None)
         if known and known.was_stopped and run.node_attempt == 1:
             # Parallel calls may draw in another order this time.
             known.skip_numbers(config)
@@ -300,6 +330,7 @@ async def once(
             started,
             node.number_of(run),
             unrepeatable,
+            position,
         )
         known.task.add_done_callback(known.note_end)
         # The next run lacks this task, and must have the same places.
@@ -307,6 +338,9 @@ async def once(
         if kind == "model":
             node.unused.append(slot)
     else:
+        # Parallel branches may share out their work in another way.
+        if position and known.position and len(branches) == len(node.progress[known.run_number]) == 1:
+            progress.check(position, known.position)
         known.skip_numbers(config)
         if known.rank is not None:
             await local("remembered calls", _Remembered).turn(known.rank)

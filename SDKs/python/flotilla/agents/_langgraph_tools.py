@@ -225,7 +225,9 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 # The approval does not cover another call.
                 key, detail = identity, versioned
             with keeping_changes(node, call.name, identity, source if options.inline else None, context):
-                outcome = await once(config, "tool", key, start, not options.at_most_once, detail + binding, call.name)
+                outcome = await once(
+                    config, "tool", key, start, not options.at_most_once, detail + binding, call.name, not call.call_id
+                )
             if isinstance(outcome, _Denied):
                 return denied(outcome.answer)
             if inputs is not None:

@@ -1,0 +1,57 @@
+"""Notices that a node does not repeat its calls from the start, as when it pops finished work from a list.
+
+A direct call of a tool has no ID, so a later equal call would then get the result of a finished one, and be lost.
+"""
+
+import dataclasses
+from typing import NoReturn
+
+from ..errors import WrongState
+from ._agent_runs import noting
+from ._replay import count
+
+
+@dataclasses.dataclass(frozen=True)
+class Position:
+    """Where a branch of a node has called a tool."""
+
+    tool: str
+    #: Orders all calls.
+    number: int
+    #: Stands for the names of the branch's earlier tools.
+    path: int
+    #: How many interrupts it had passed.
+    interrupts: int
+
+
+@dataclasses.dataclass
+class Progress:
+    """That of one branch, in one run of its node."""
+
+    path: int = 0
+    has_new_call: bool = False
+    #: The latest of the failed calls that it has made again.
+    redone: int = -1
+
+    def advance(self, tool: str, interrupts: int) -> Position:
+        position = Position(tool, count("tool positions"), self.path, interrupts)
+        self.path = hash((self.path, tool))
+        return position
+
+    def note_new(self, failed: Position | None) -> None:
+        self.has_new_call = True
+        self.redone = max(self.redone, failed.number if failed else -1)
+
+    def check(self, own: Position, finished: Position) -> None:
+        """Refuses the result of a finished call if the branch is already past that."""
+        is_moved = self.has_new_call and own.path != finished.path
+        if is_moved or own.interrupts > finished.interrupts or self.redone > finished.number:
+            refuse_equal(own.tool)
+
+
+def refuse_equal(tool: str) -> NoReturn:
+    with noting():
+        raise WrongState(
+            f"a node runs again in another order, so what equals a finished call may be another call of tool '{tool}'; "
+            "let the node repeat its work from the start, or give each call an argument of its own, such as an ID"
+        )
