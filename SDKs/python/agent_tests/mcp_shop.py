@@ -32,4 +32,6 @@ if __name__ == "__main__":
                 print(json.dumps({"jsonrpc": "2.0", "method": "notifications/tools/list_changed"}), flush=True)
             result = RESULTS.get(request["method"])
             reply = {"result": result} if result else {"error": {"code": -32601, "message": "Method not found"}}
+            if request["method"] == "tools/call" and "gateway" in sys.argv and (calls := calls + 1) < 3:
+                reply = {"error": {"code": -32603, "message": "Server returned an error response"}}
             print(json.dumps({"jsonrpc": "2.0", "id": request["id"]} | reply), flush=True)

@@ -16,6 +16,7 @@ import flotilla
 import mcp_shop
 from flotilla import _encoding
 from flotilla.agents import ApprovalRequest, answer
+from flotilla.pydantic_ai import Durability, ToolOptions
 from shops import events_of, result_of
 from test_pydantic_ai import output, refund, shop
 
@@ -110,3 +111,25 @@ async def test_a_tool_that_the_server_adds_is_offered_in_the_next_request(is_sha
     async with mcp if is_shared else contextlib.nullcontext():
         await result_of(output(shop(toolsets=[mcp])), "stock")
     assert [len(each["tools"]) for each in server.requests] == [1, 2]
+
+
+def behind_gateway(**tools):
+    mcp = MCPToolset(StdioTransport(sys.executable, [mcp_shop.__file__, "gateway"], keep_alive=False), id="mcp")
+    return output(shop(Durability(tools=tools), toolsets=[mcp]))
+
+
+async def test_an_error_of_the_protocol_leaves_the_outcome_of_an_at_most_once_tool_unknown():
+    with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+        await result_of(behind_gateway(stock=ToolOptions(at_most_once=True)), "stock")
+
+
+@pytest.mark.parametrize(("attempts", "text"), [(3, "Done: plenty"), (2, "Server returned an error response")])
+async def test_an_error_of_the_protocol_reaches_the_model_only_after_the_last_attempt(attempts, text):
+    assert text in await result_of(behind_gateway(stock=ToolOptions(retry=flotilla.Retry(attempts))), "stock")
+
+
+async def test_the_log_names_the_options_of_a_tool_that_no_server_has(caplog):
+    _encoding.warn.cache_clear()
+    await result_of(behind_gateway(stok=ToolOptions(at_most_once=True)), "hello")
+    assert "has options for ['stok']" in caplog.text
+    caplog.clear()

@@ -23,7 +23,7 @@ from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.exceptions import ModelConnectionError, ModelEmptyResponseError
 from pydantic_ai.models import Model
-from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
+from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolset
 
 from ._encoding import Duration
 from ._execution import in_workflow, running
@@ -117,7 +117,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         self._requires_finish = require_finish_signal
         self._asks, self._approval_timeout = approvals, approval_timeout
         self._is_local, self._functions = in_workflow(), dict[str, object]()
-        self._static_names = set[str]()
+        self._static_names, self._unchecked = set[str](), set[str]()
 
     @property
     def in_durable_context(self) -> bool:
@@ -130,7 +130,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         )
         backend = Backend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
         backend.tools, backend.functions, backend.is_local = self._tools, self._functions, self._is_local
-        backend.static_names = self._static_names
+        backend.static_names, backend.unchecked = self._static_names, self._unchecked
         return backend
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: Any) -> Any:
@@ -191,6 +191,8 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             unknown = set(self._tools).difference(*(leaf.tools for leaf in functions), *outputs)
             if unknown and len(functions) == len(leaves):
                 refuse(f"Durability has options for {sorted(unknown)}, but agent '{self.name}' has no such tool")
+            if not any(isinstance(leaf, DynamicToolset) for leaf in leaves):
+                self._unchecked.update(unknown)
         return super().get_wrapper_toolset(toolset)
 
     async def wrap_tool_execute(

@@ -29,6 +29,7 @@ from ._equal_requests import occasion
 from ._events import ToolCall
 from ._left_threads import await_threads
 from ._outputs import argument_defaults, restored
+from ._pydantic_mcp import note_tool
 from ._pydantic_results import returned, typed, with_base64, with_type
 from ._pydantic_sessions import current_sessions, relisted
 from ._pydantic_steps import counting, detached, is_def, tool_usage
@@ -172,6 +173,8 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
     functions: dict[str, object]
     #: Those of the agent's own tools. A dynamic tool with a prefix does not share their options.
     static_names: set[str]
+    #: The names with options that only an MCP server may have, until a request has checked them.
+    unchecked: set[str]
     #: Whether workflow code has declared the tools, so that they can capture its variables.
     is_local: bool
 
@@ -179,10 +182,10 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         self, *, operation_id: object, name: str, body: Body, cache_key: tuple[Any, ...], config: Options
     ) -> object:
         if isinstance(operation_id, durable.ToolsetCallToolId):
-            name, is_dynamic = cache_key[0], operation_id.toolset_kind == "dynamic"
+            name = cache_key[0]
             if name not in self.tools and (inner := inner_name(operation_id, name)) not in self.static_names:
                 config = config if (own := self.tools.get(inner, config)).inline else own
-            outcome = await self._call_tool(name, cache_key[2], body, config, is_dynamic)
+            outcome = await self._call_tool(name, cache_key[2], body, config, operation_id.toolset_kind)
             if (sessions := current_sessions.get()) is not None:
                 sessions.used.add(operation_id.toolset_id)
             if outcome.pop(_RELISTS, False):
@@ -190,6 +193,7 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             return outcome
         if isinstance(operation_id, durable.ModelRequestId):
             agent, (model, history, settings, offered, ctx) = name.partition("__model.")[0], cache_key
+            self._check_names(agent, ctx, offered.function_tools)
             request, prompt = functools.partial(detached, body), [model, _prompt_of(history)]
             prompt += [offered.output_tools, offered.output_object, [each.name for each in offered.function_tools]]
             prompt += [item for key, item in (settings or {}).items() if key.endswith(_SERVER_STATE)]
@@ -207,18 +211,29 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         listing = functools.partial(noting_tools, functools.partial(detached, body), self.functions)
         return listed(await record(name, listing, config, await _occasion(name, cache_key)), operation_id)
 
+    def _check_names(self, agent: str, ctx: RunContext[Any], offered: list[Any]) -> None:
+        """Only warns, because a server may add a tool later."""
+        if self.unchecked:
+            names = [each.name for each in offered] + [
+                name for each in ctx._mcp_tool_defs_cache.values() for name in each
+            ]
+            if unknown := sorted(each for each in self.unchecked if not any(name.endswith(each) for name in names)):
+                warn(f"Durability has options for {unknown}, but agent '{agent}' has no such tool so far")
+            self.unchecked.clear()
+
     async def _call_tool(
-        self, name: str, ctx: RunContext[Any], body: Body, options: Options, is_dynamic: bool
+        self, name: str, ctx: RunContext[Any], body: Body, options: Options, kind: str
     ) -> dict[str, Any]:
         async def counted() -> Any:
             returned.set([])
+            note_tool(name, options if kind != "function" else None)
             relisted.set(changed := list[object]())
             outcome = await counting(ctx, body)
             if outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):
                 if options.at_most_once:
                     raise interrupted(name)
                 await await_threads()
-            outcome = with_type(None if is_dynamic else function, outcome)
+            outcome = with_type(None if kind == "dynamic" else function, outcome)
             return outcome | ({_RELISTS: True} if changed else {})
 
         call = await _admitted(name, ctx, "step", access_of(function := self.functions.get(name), ctx.deps))
