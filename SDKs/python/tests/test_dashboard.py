@@ -131,6 +131,13 @@ def test_handlers_follow_their_messages_and_children_open_in_place(node: Blockin
     assert page.texts(".row a") == ["desk/ticker/0", "named child"]
 
 
+def test_the_error_of_an_agents_tool_names_its_step(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.failed_tool, id="failed tool")
+    eventually(lambda: run.describe()["status"] == "failed")
+    visit(page, "failed tool")
+    page.sees("Error in step tool:pay", "h2")
+
+
 def test_a_failed_step_is_forked_and_retried(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.payment, id="payment")
     eventually(lambda: run.describe()["status"] == "failed")

@@ -157,5 +157,17 @@ async def long_talk() -> None:
     await request
 
 
+@flotilla.workflow
+async def failed_tool() -> None:
+    @flotilla.step(name="tool:pay")
+    async def pay() -> None:
+        raise RuntimeError("LookupError: no card")
+
+    try:
+        await pay()
+    except flotilla.StepFailed:
+        raise LookupError("no card") from None
+
+
 WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown, chat, review]
-WORKFLOWS += [refunds, paid_refunds, withdrawal, handled_refund, long_talk]
+WORKFLOWS += [refunds, paid_refunds, withdrawal, handled_refund, long_talk, failed_tool]

@@ -15,8 +15,10 @@ export function status(view) {
 }
 
 function failed(run, view) {
+  // The step of an agent's call names the error's class in its message.
+  const cause = `${run.failure.type}: ${run.failure.message}`;
   const step = view.rows.findLast(({ kind, failure }) =>
-    kind === "step" && failure && (failure.message ? run.failure.message.includes(failure.message) : failure.type === run.failure.type));
+    kind === "step" && failure && (failure.message ? cause.includes(failure.message) : failure.type === run.failure.type));
   return h("div.waits.critical", null,
     h("h2", null, step ? ["Error in step ", h("bdi", null, step.name)] : "Error"),
     h("p.cause", null, failureText(run.failure)),
