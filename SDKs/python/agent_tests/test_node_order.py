@@ -68,3 +68,51 @@ async def test_a_call_with_new_arguments_may_precede_a_finished_one_again():
 
     await result_of(ask)
     assert ledger == [2, 10, 4, 10]
+
+
+async def test_a_call_in_a_chain_cannot_follow_the_interrupt_that_it_has_preceded():
+    async def ask(_):
+        async def pay(state):
+            if not todo:
+                interrupt("Go on?")
+            await charge.with_retry().ainvoke({"amount": 10})
+            if todo:
+                todo.pop()
+                interrupt("Go on?")
+
+        todo = [10]
+        await run_twice(pay)
+
+    with pytest.raises(flotilla.RunFailed, match="may be another call"):
+        await result_of(ask)
+
+
+@pytest.mark.parametrize("is_bound", [False, True])
+async def test_a_batch_repeats_only_its_failed_call_until_that_succeeds(is_bound):
+    def deliver(name: str) -> None:
+        """Sends."""
+        ledger.append(name)
+        if name == "ann" and ledger.count(name) < 3:
+            raise ConnectionError
+
+    def bound(name):
+        def send() -> None:
+            """Sends."""
+            deliver(name)
+
+        return tool(send).ainvoke({})
+
+    async def pay(state):
+        errors = []
+        for name in "ann", "bob":
+            try:
+                await (bound(name) if is_bound else send.ainvoke({"name": name}))
+                await send.ainvoke({"name": f"log {name}"})
+            except ConnectionError as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
+
+    send = tool(deliver)
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == ["ann", "bob", "log bob", "ann", "ann", "log ann"]

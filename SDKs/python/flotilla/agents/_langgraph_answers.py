@@ -67,7 +67,7 @@ class _Answers:
         self._take_unaddressed: Callable[[bool], Any] = lambda _: None
         self._checkpoints: object = None
         #: The interrupts of this run, by the places of their branches.
-        self.passed = collections.Counter[tuple[int, ...]]()
+        self._passed = collections.Counter[tuple[int, ...]]()
 
     def attach(self, settings: dict[str, Any]) -> None:
         """Precedes a run of the node."""
@@ -77,7 +77,7 @@ class _Answers:
         )
         self._values[:] = pad.resume
         self._askers.clear()
-        self.passed.clear()
+        self._passed.clear()
         # Going back to an earlier checkpoint drops answers.
         del self._questions[len(self._values) + 1 :]
         if pad.get_null_resume != self._unaddressed:
@@ -103,6 +103,10 @@ class _Answers:
         finally:
             _asker.set(outer)
 
+    def passed_by(self, places: tuple[int, ...]) -> int:
+        """Counts the interrupts of a branch and its parents in this run."""
+        return sum(self._passed[places[start:]] for start in range(len(places) + 1))
+
     def _unaddressed(self, consumes: bool = False) -> Any:
         """Returns an answer without an ID to a nested graph, but not to an interrupt that has just got its index."""
         return None if _unanswered.get() else self._take_unaddressed(consumes)
@@ -112,7 +116,7 @@ class _Answers:
         asker, counter = _asker.get()
         question = asker, next(counter)
         if (execution := running()) is not None:
-            self.passed[execution.branch().places] += 1
+            self._passed[execution.branch().places] += 1
         # An answer may precede any question, as after a breakpoint.
         if self._saved is None and (value := self._take_unaddressed(True)) is not None:
             self._values.append(value)

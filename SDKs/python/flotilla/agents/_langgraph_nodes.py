@@ -194,9 +194,11 @@ class _Node:
         """Refuses the end of a run that has got the results of some equal calls, and has left out others."""
         taken, number = self.taken(run), self.number_of(run)
         earlier = {slot: each for slot, each in self.calls.items() if each.position and each.run_number < number}
-        reused = {(key, each.detail) for (key, index), each in earlier.items() if index in taken[key]}
+        reused = {(key, each.detail): each for (key, index), each in earlier.items() if index in taken[key]}
         for (key, index), each in earlier.items():
-            if each.position and index not in taken[key] and (key, each.detail) in reused:
+            equal = reused.get((key, each.detail)) if index not in taken[key] else None
+            # A later run may have needed fewer tries.
+            if each.position and equal and not (each.has_failed and each.run_number < equal.run_number):
                 refuse_equal(each.position.tool)
 
     async def check_new_tool(self, run: Any, unrepeatable: str) -> None:
@@ -270,10 +272,11 @@ async def once(
     key, branch = (_parent.get(), kind, identity), required("a node").branch()
     slot = key, node.occurrence(run, key, branch.places, detail)
     failed = [each for index in range(slot[1]) if (each := node.calls.get((key, index))) and each.has_failed]
+    failed = [each for each in failed if kind == "model" or each.detail == detail]
     node.taken(run)[key].add(slot[1])
     branches = node.progress[node.number_of(run)]
     progress = branches.setdefault(branch.places, Progress()) if is_direct else Progress()
-    position = progress.advance(name, answers_of(run.task_id).passed[branch.places]) if is_direct else None
+    position = progress.advance(name, answers_of(run.task_id).passed_by(branch.places)) if is_direct else None
     drawn: list[tuple[str, int]] = []
     started: list[asyncio.Task[Any]] = []
 
@@ -316,7 +319,7 @@ async def once(
         repeats_failure = repeats_failure and run.task_id not in interrupted_tasks()
     if known is None or (repeats_failure and known.has_failed and not known.is_handled):
         if position:
-            progress.note_new(known.position if known else None)
+            position = progress.note_new(position, known.position if known else None)
         if known and known.was_stopped and run.node_attempt == 1:
             # Parallel calls may draw in another order this time.
             known.skip_numbers(config)
@@ -338,9 +341,8 @@ async def once(
         if kind == "model":
             node.unused.append(slot)
     else:
-        # Parallel branches may share out their work in another way.
-        if position and known.position and len(branches) == len(node.progress[known.run_number]) == 1:
-            progress.check(position, known.position)
+        if position and known.position:
+            progress.check(position, known.position, len(branches) == len(node.progress[known.run_number]) == 1)
         known.skip_numbers(config)
         if known.rank is not None:
             await local("remembered calls", _Remembered).turn(known.rank)

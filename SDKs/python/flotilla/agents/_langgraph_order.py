@@ -20,7 +20,7 @@ class Position:
     number: int
     #: Stands for the names of the branch's earlier tools.
     path: int
-    #: How many interrupts it had passed.
+    #: How many interrupts it and its parents had passed.
     interrupts: int
 
 
@@ -38,14 +38,19 @@ class Progress:
         self.path = hash((self.path, tool))
         return position
 
-    def note_new(self, failed: Position | None) -> None:
+    def note_new(self, own: Position, failed: Position | None) -> Position:
+        """Returns the position of a call that runs. It keeps the number of the failed one that it repeats."""
         self.has_new_call = True
-        self.redone = max(self.redone, failed.number if failed else -1)
+        if failed is None:
+            return own
+        self.redone = max(self.redone, failed.number)
+        return dataclasses.replace(own, number=failed.number)
 
-    def check(self, own: Position, finished: Position) -> None:
-        """Refuses the result of a finished call if the branch is already past that."""
-        is_moved = self.has_new_call and own.path != finished.path
-        if is_moved or own.interrupts > finished.interrupts or self.redone > finished.number:
+    def check(self, own: Position, finished: Position, is_alone: bool) -> None:
+        """Refuses the result of a finished call if the branch is past that. Parallel ones may swap their work."""
+        # The success of a repeated call leads to other calls than its failure did.
+        is_moved = self.has_new_call and self.redone < 0 and own.path != finished.path
+        if own.interrupts > finished.interrupts or (is_alone and (is_moved or self.redone > finished.number)):
             refuse_equal(own.tool)
 
 

@@ -226,7 +226,7 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
     ) -> dict[str, Any]:
         async def counted() -> Any:
             returned.set([])
-            note_tool(name, options if kind != "function" else None)
+            note_tool(name, options, kind)
             relisted.set(changed := list[object]())
             outcome = await counting(ctx, body)
             if outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):

@@ -12,8 +12,14 @@ from ._calls import Options
 
 #: An unknown method and invalid parameters prove that the tool has not started.
 _REFUSALS = (-32601, -32602)
-#: In the step of a toolset's tool: its name and its options.
-_running: ContextVar[tuple[str, Options] | None] = ContextVar("flotilla.mcp_tool", default=None)
+_RESERVED = range(-32768, -31999)
+#: In the step of a toolset's tool: its name, its options, and whether it may be a function.
+_running: ContextVar[tuple[str, Options, bool] | None] = ContextVar("flotilla.mcp_tool", default=None)
+
+
+def _is_answer(problem: BaseException) -> bool:
+    """Codes outside the range of JSON-RPC are those of the server's application."""
+    return isinstance(code := getattr(problem, "code", None), int) and (code in _REFUSALS or code not in _RESERVED)
 
 
 def _leaves(problem: BaseException) -> Iterator[BaseException]:
@@ -30,15 +36,18 @@ def _leaves(problem: BaseException) -> Iterator[BaseException]:
 def _install(mcp: Any) -> None:
     call = mcp.MCPToolset._call_tool_checked
 
-    async def checked(*args: Any, **kwargs: Any) -> Any:
+    async def checked(self: Any, tool: str, *args: Any, **kwargs: Any) -> Any:
         try:
-            return await call(*args, **kwargs)
+            return await call(self, tool, *args, **kwargs)
         except Exception as problem:
             others = (each for each in _leaves(problem) if not isinstance(each, mcp.ToolError))
-            lost = next((each for each in others if getattr(each, "code", None) not in _REFUSALS), None)
+            lost = next((each for each in others if not _is_answer(each)), None)
             if lost is None or (running := _running.get()) is None:
                 raise
-            name, options = running
+            name, options, is_dynamic = running
+            # The calls of a function's delegates are not its own.
+            if is_dynamic and not name.endswith(tool):
+                raise
             if options.at_most_once:
                 raise interrupted(name) from problem
             retry = options.retry
@@ -49,9 +58,9 @@ def _install(mcp: Any) -> None:
     mcp.MCPToolset._call_tool_checked = checked
 
 
-def note_tool(name: str, options: Options | None) -> None:
-    """Begins the step of a tool. A function has no options here, because the calls of its delegates are not its own."""
-    _running.set((name, options) if options else None)
+def note_tool(name: str, options: Options, kind: str) -> None:
+    """Begins the step of a tool, given the kind of its toolset."""
+    _running.set(None if kind == "function" else (name, options, kind == "dynamic"))
     # MCP is an extra of pydantic-ai, and slow to import.
     if (mcp := sys.modules.get("pydantic_ai.mcp")) is not None:
         _install(mcp)

@@ -165,7 +165,7 @@ async def failed_tool() -> None:
 
     try:
         await pay()
-    except flotilla.StepFailed:
+    except Exception:
         raise LookupError("no card") from None
 
 
