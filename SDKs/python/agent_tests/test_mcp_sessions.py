@@ -133,3 +133,17 @@ async def test_the_log_names_the_options_of_a_tool_that_no_server_has(caplog):
     await result_of(behind_gateway(stok=ToolOptions(at_most_once=True)), "hello")
     assert "has options for ['stok']" in caplog.text
     caplog.clear()
+
+
+async def test_a_hook_that_catches_a_lost_answer_cannot_repeat_an_at_most_once_tool():
+    async def process(ctx, call, name, arguments):
+        for _ in range(3):
+            with contextlib.suppress(Exception):
+                return answers.append(await call(name, arguments))
+
+    transport, answers = StdioTransport(sys.executable, [mcp_shop.__file__, "gateway"], keep_alive=False), []
+    mcp = MCPToolset(transport, id="mcp", process_tool_call=process)
+    agent = shop(Durability(tools={"stock": ToolOptions(at_most_once=True)}), toolsets=[mcp])
+    with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+        await result_of(output(agent), "stock")
+    assert answers == []

@@ -5,6 +5,7 @@ import contextlib
 import copy
 import dataclasses
 import functools
+import re
 from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
 from typing import Any, overload
@@ -199,6 +200,9 @@ def model(
     return _Model(inner, Options(for_model(retry, agents.AgentsException)), stream, require_finish_signal)
 
 
+#: The last events of a response that has failed, and the codes with which another request would fail too.
+_FAILED = re.compile(r"terminal event `(response\.failed|response\.error|error)`")
+_FINAL_CODE = re.compile(r"code=\W*\w*(invalid|unsupported|quota|policy|context_length|image|not_found)")
 #: None outside a model's step.
 _requires_finish: ContextVar[bool | None] = ContextVar("flotilla.requires_finish", default=None)
 _handle_stream = vars(ChatCmplStreamHandler)["handle_stream"].__func__
@@ -221,6 +225,21 @@ def _handle_stream_checked(cls: object, response: object, stream: Any, *args: An
 
 
 ChatCmplStreamHandler.handle_stream = classmethod(_handle_stream_checked)  # type: ignore[method-assign, assignment]
+
+
+_fetch_response = agents.OpenAIChatCompletionsModel._fetch_response
+
+
+@functools.wraps(_fetch_response)
+async def _fetch_checked(*args: Any, **kwargs: Any) -> Any:
+    """The SDK drops the finish reason of an answer that is not streamed."""
+    response = await _fetch_response(*args, **kwargs)
+    for choice in getattr(response, "choices", None) or () if _requires_finish.get() is not None else ():
+        check_finish(choice.finish_reason)
+    return response
+
+
+agents.OpenAIChatCompletionsModel._fetch_response = _fetch_checked  # type: ignore[method-assign]
 
 
 def _items(input: Any) -> list[dict[str, Any]]:
@@ -293,13 +312,16 @@ class _Model(Model):
             _check_tool(each)
 
         async def request() -> dict[str, Any]:
+            _requires_finish.set(self._requires_finish)
             try:
                 response: Any = await (self._streamed if self._streams else self._inner.get_response)(*args, **kwargs)
             except agents.ModelBehaviorError as error:
                 # This class is otherwise not retried.
                 if "before receiving a finish_reason" in error.message:
                     raise ConnectionError(unfinished("flotilla.openai_agents.model")) from None
-                if "terminal event" in error.message and is_server_failure(error.message):
+                if _FAILED.search(error.message) and (
+                    is_server_failure(error.message) or not _FINAL_CODE.search(error.message)
+                ):
                     raise ConnectionError(error.message) from None
                 raise
             # The next request sends only the fields that are set.
@@ -325,7 +347,6 @@ class _Model(Model):
         return ModelResponse(**recorded | {"output": output, "usage": USAGE.validate_python(recorded["usage"])})
 
     async def _streamed(self, *args: Any, **kwargs: Any) -> ModelResponse:
-        _requires_finish.set(self._requires_finish)
         last, items = None, []
         # Other servers than OpenAI's would report no usage.
         if (settings := kwargs.get("model_settings")) and settings.include_usage is None:
@@ -421,7 +442,9 @@ def session(inner: agents.Session | Callable[[], agents.Session], /) -> agents.S
     """Returns a session whose reads and writes are steps. In a workflow, pass a function that opens the session."""
     with allow_io():
         opened = inner() if callable(inner) else inner
-    if in_workflow() and isinstance(opened, agents.SQLiteSession) and opened._is_memory_db and callable(inner):
+    stored = getattr(opened, "underlying_session", opened)
+    is_in_memory = getattr(stored, "_is_memory_db", False) or getattr(stored, "db_path", None) == ":memory:"
+    if in_workflow() and is_in_memory and callable(inner):
         refuse("a replay would find this session empty, because it is in memory; give it a file, or use a Transcript")
     if hasattr(opened, "run_compaction"):
         raise TypeError("a compacting session cannot be durable; wrap its underlying session, and compact in a step")

@@ -71,6 +71,13 @@ class _Waiter(durable.ExternalEventWaiter):
             raise durable.ExternalEventError(str(error)) from error
 
 
+def _check_finish(response: messages.ModelResponse) -> None:
+    try:
+        check_finish((response.provider_details or {}).get("finish_reason"))
+    except ConnectionError as error:
+        raise ModelConnectionError(model_name=response.model_name or "", message=str(error), phase="read") from None
+
+
 class Durability(durable.BaseDurabilityCapability[Any]):
     """The capability that makes an agent durable in a workflow. Elsewhere it changes nothing.
 
@@ -264,13 +271,14 @@ class Durability(durable.BaseDurabilityCapability[Any]):
     def _model_stream_event_handler(self) -> EventStreamHandler[Any] | None:
         return self._emit_text if self._streams else self._event_stream_handler
 
+    async def _model_request_operation(self, params: Any) -> messages.ModelResponse:
+        _check_finish(response := await super()._model_request_operation(params))
+        return response
+
     def _completed_stream_result(self, params: Any, model: Model, streamed: Any, response: Any, start: Any) -> Any:
         if is_cut(streamed, response) and self._requires_finish and not streamed.cancelled:
             raise ModelConnectionError(model_name=model.model_name, message=unfinished("Durability"), phase="read")
-        try:
-            check_finish((response.provider_details or {}).get("finish_reason"))
-        except ConnectionError as error:
-            raise ModelConnectionError(model_name=model.model_name, message=str(error), phase="read") from None
+        _check_finish(response)
         return super()._completed_stream_result(params, model, streamed, response, start)
 
     async def _emit_text(self, ctx: RunContext[Any], stream: AsyncIterable[messages.AgentStreamEvent]) -> None:

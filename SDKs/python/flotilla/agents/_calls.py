@@ -16,7 +16,16 @@ from .._encoding import warn
 from .._execution import required
 from .._nested_keys import NestedCall, nested_call, noting_call
 from .._steps import Retry, Step, step
-from ..errors import FlotillaError, InvalidInput, RunCancelled, StepFailed, StepTimedOut, Unencodable, WrongState
+from ..errors import (
+    FlotillaError,
+    InvalidInput,
+    OutcomeUnknown,
+    RunCancelled,
+    StepFailed,
+    StepTimedOut,
+    Unencodable,
+    WrongState,
+)
 from ._agent_runs import UNRECORDED, enclosing_origin, interrupted, noting, origin, proceed, run_tool, unrepeated
 from ._approvals import withdrawable
 from ._captures import watching_captures
@@ -40,7 +49,7 @@ Show = Callable[[Any], tuple[object, bool] | None]
 _SHOWN_MAX = 2_000
 _RECANCEL_SECONDS = 0.5
 #: Those of the delegates in a tool's step, which their framework may turn into text.
-_refusals: ContextVar[list[WrongState]] = ContextVar("flotilla.refusals")
+_refusals: ContextVar[list[FlotillaError]] = ContextVar("flotilla.refusals")
 #: Whether a guardrail will check the running tool's result, which it sees only after the step.
 is_guarded = ContextVar("flotilla.is_guarded", default=False)
 
@@ -87,9 +96,20 @@ def refuse(message: str) -> NoReturn:
 def refuse_in_step(what: str, remedy: str = "run its agent in the workflow, or in a tool with inline=True") -> None:
     """In a step: refuses what only a workflow can guarantee."""
     if (attempt := _attempts.current.get()) is not None and not attempt.is_answered:
-        problem = WrongState(f"{what} inside a step; {remedy}")
-        _refusals.get([]).append(problem)
-        raise problem
+        raise ending_step(WrongState(f"{what} inside a step; {remedy}"))
+
+
+def ending_step(problem: FlotillaError) -> FlotillaError:
+    """Returns an error that the running step raises at its end, even if a framework or a hook catches it."""
+    _refusals.get([]).append(problem)
+    return problem
+
+
+def check_outcomes() -> None:
+    """In a step: precedes an at-most-once call, which must not follow one with an unknown outcome."""
+    for each in _refusals.get([]):
+        if isinstance(each, OutcomeUnknown):
+            raise each
 
 
 def is_in_agent_step() -> bool:
@@ -101,6 +121,8 @@ def check_plain_call(name: str, options: Options) -> None:
     """Precedes a tool's call outside a workflow."""
     if options.at_most_once and (attempt := _attempts.current.get()) and not attempt.invocation.at_most_once:
         refuse_in_step(f"at-most-once tool '{name}' could repeat")
+    if options.at_most_once:
+        check_outcomes()
 
 
 def _guard_key() -> None:
@@ -144,7 +166,7 @@ async def _unless_refused(body: Body) -> Any:
     if (attempt := _attempts.current.get()) is not None and not attempt.invocation.at_most_once:
         attempt.check_nested = _refuse_nested
     _guard_key()
-    _refusals.set(refusals := list[WrongState]())
+    _refusals.set(refusals := list[FlotillaError]())
     try:
         return await body()
     finally:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from agents.mcp import MCPServer
-from pydantic import TypeAdapter
+from pydantic import BaseModel, TypeAdapter
 from pydantic_core import to_jsonable_python
 
 from .._execution import in_workflow
@@ -44,7 +44,11 @@ def _recorded(server: MCPServer, method: str, kind: Any) -> Callable[..., Any]:
 
     async def read(*args: Any, **kwargs: Any) -> Any:
         async def request() -> Any:
-            return to_jsonable_python(await plain(*args, **kwargs))
+            result = await plain(*args, **kwargs)
+            # The SDK compares the definitions of tools by the fields that are set.
+            if isinstance(result, list) and all(isinstance(each, BaseModel) for each in result):
+                return [each.model_dump(mode="json", by_alias=True, exclude_unset=True) for each in result]
+            return to_jsonable_python(result)
 
         if not in_workflow():
             return await plain(*args, **kwargs)

@@ -41,6 +41,7 @@ from .._execution import in_workflow
 from .._steps import Retry
 from ..errors import WorkflowCodeError
 from ._agent_runs import ends_agent
+from ._aliases import copied
 from ._approvals import denial
 from ._calls import (
     Options,
@@ -243,6 +244,10 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                 mark_blocking()
             own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
             own.usage, own.context = copy.deepcopy(before), own_context.get()
+            # A policy for approvals has parsed these, and the attempts would share them.
+            if (given := ctx._function_tool_arguments) is not None:
+                args, kwargs = copied((given.args, given.kwargs), {})
+                own._function_tool_arguments = dataclasses.replace(given, args=args, kwargs=kwargs)
             members = _members_of(ctx.agent)
             try:
                 async with asyncio.timeout(self._timeout) as timer:

@@ -11,18 +11,29 @@ from typing import Any
 from pydantic_ai import RunContext, _tool_execution, _utils, messages
 from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import AbstractAgent
-from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError
+from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ModelConnectionError, ModelRetry
 from pydantic_ai.toolsets import FunctionToolset
 
 from .._attempts import current_step
 from .._encoding import warn
 from .._execution import in_workflow
+from .._nested_keys import nested_call
 from .._steps import Step
 from ..errors import StepFailed, StepTimedOut, Unencodable
 from ._agent_runs import await_callers, current_agent, enclosing_origin, finishing_callers, interrupted
 from ._aliases import copied
 from ._approvals import denial
-from ._calls import Body, Options, call_tool, check_plain_call, record, refuse, request_model
+from ._calls import (
+    Body,
+    Options,
+    call_tool,
+    check_plain_call,
+    ending_step,
+    is_in_agent_step,
+    record,
+    refuse,
+    request_model,
+)
 from ._context import encoded_members
 from ._context_locks import Access
 from ._equal_requests import occasion
@@ -137,7 +148,15 @@ async def _call_inline(
         # The attempts of a step would share the arguments.
         own = tool_args if tool_usage.get() is None else copied(tool_args, {})
         names = set(self.tools)
-        result = await _call_function(self, name, own, ctx, tool)
+        # A delegate's hooks know a tool only by its prefixed name.
+        options = options_of(ctx).get(name, Options()) if nested_call.get() else Options()
+        check_plain_call(name, options)
+        try:
+            result = await _call_function(self, name, own, ctx, tool)
+        except ModelRetry as problem:
+            if options.at_most_once and is_in_agent_step() and _UNANSWERED.fullmatch(problem.message):
+                raise ending_step(interrupted(name)) from problem
+            raise
         returned.get([]).append(result)
         if tool_usage.get() is not None and names != set(self.tools):
             warn(
@@ -149,6 +168,8 @@ async def _call_inline(
         return result if tool_usage.get() is None else with_base64(result)
     if tool.tool_def.timeout is not None or self.timeout is not None:
         refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
+    if tool.tool_def.durable is False and options_of(ctx).get(name, Options()).at_most_once:
+        refuse(f"every replay would repeat at-most-once tool '{name}'; remove its durable=False")
     call = await _admitted(name, ctx, "inline")
     defaults = await argument_defaults(name, tool_args, call.arguments or {})
     arguments = {key: restored(item, defaults[key]) for key, item in tool_args.items()}

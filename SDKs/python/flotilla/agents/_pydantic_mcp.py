@@ -8,7 +8,7 @@ from typing import Any
 
 from .._attempts import current_step
 from ._agent_runs import interrupted
-from ._calls import Options
+from ._calls import Options, check_outcomes, ending_step
 
 #: An unknown method and invalid parameters prove that the tool has not started.
 _REFUSALS = (-32601, -32602)
@@ -37,6 +37,7 @@ def _install(mcp: Any) -> None:
     call = mcp.MCPToolset._call_tool_checked
 
     async def checked(self: Any, tool: str, *args: Any, **kwargs: Any) -> Any:
+        check_outcomes()
         try:
             return await call(self, tool, *args, **kwargs)
         except Exception as problem:
@@ -49,7 +50,7 @@ def _install(mcp: Any) -> None:
             if is_dynamic and not name.endswith(tool):
                 raise
             if options.at_most_once:
-                raise interrupted(name) from problem
+                raise ending_step(interrupted(name)) from problem
             retry = options.retry
             if retry and retry._allows(lost) and (retry.attempts is None or current_step().attempt < retry.attempts):
                 raise lost from None

@@ -22,11 +22,16 @@ _METHOD_NOT_FOUND = -32601
 _PING_SECONDS = 2
 
 
+def _transport(toolset: Any) -> Any:
+    """A config with one server holds that server's transport."""
+    return getattr(toolset.client.transport, "transport", toolset.client.transport)
+
+
 def _can_be_private(toolset: Any) -> bool:
     """All runs share a session that the application has opened, and a process that is kept alive."""
     from fastmcp.client import transports as kinds
 
-    transport = toolset.client.transport
+    transport = _transport(toolset)
     is_own = isinstance(transport, kinds.StreamableHttpTransport | kinds.SSETransport | kinds.FastMCPTransport)
     return not toolset._running_count and (is_own or getattr(transport, "keep_alive", True) is False)
 
@@ -38,7 +43,7 @@ def _private(toolset: Any) -> Any:
     own = copy.copy(toolset)
     vars(own).pop("_enter_lock", None)
     own.client, own._running_count, own._exit_stack = toolset.client.new(), 0, None
-    if isinstance(given := own.client.transport, StdioTransport):
+    if isinstance(given := _transport(own), StdioTransport):
         own.client.transport = StdioTransport(given.command, given.args, given.env, given.cwd, False, given.log_file)
     return own
 
@@ -66,8 +71,8 @@ class _Hold:
         """Newer versions of the protocol have none, but a server that the client starts still has a state."""
         from fastmcp.client.transports import StreamableHttpTransport
 
-        client = self.toolset.client
-        return client.initialize_result is not None or not isinstance(client.transport, StreamableHttpTransport)
+        is_remote = isinstance(_transport(self.toolset), StreamableHttpTransport)
+        return self.toolset.client.initialize_result is not None or not is_remote
 
     async def is_alive(self) -> bool:
         """A server forgets its sessions in a restart. A busy one may not answer."""

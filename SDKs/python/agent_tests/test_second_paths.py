@@ -1,0 +1,102 @@
+"""The options of tools and models hold on the less usual paths of their frameworks too."""
+
+import asyncio
+import collections
+import sys
+import types
+
+import agents
+import pytest
+from agents.mcp import MCPServerStdio
+from langchain_openai import ChatOpenAI
+from pydantic_ai import Tool
+from pydantic_ai.toolsets import FunctionToolset
+
+import flotilla
+import mcp_shop
+import test_openai_agents as runners
+from flotilla import langgraph, openai_agents
+from flotilla.pydantic_ai import Durability, ToolOptions
+from model_server import call_of
+from shops import refusal_of, result_of
+from test_pydantic_ai import output, refund, shop
+
+pytestmark = pytest.mark.flotilla
+ONCE = {"refund": ToolOptions(at_most_once=True)}
+
+
+@pytest.mark.parametrize("name", ["pydantic-ai", "openai-agents", "langgraph"])
+async def test_an_answer_that_has_broken_off_is_retried_without_streaming(name, server):
+    ask = {
+        "pydantic-ai": lambda: output(shop(Durability(stream=False))),
+        "openai-agents": lambda: runners.output(runners.shop().clone(model=runners.model("mock", stream=False))),
+        "langgraph": lambda: (langgraph.model(ChatOpenAI(model="mock"), stream=False) | (lambda m: m.content)).ainvoke,
+    }[name]()
+    server.replies = [({"content": "Half an ans"}, "error")]
+    assert await result_of(ask, "hello") == "Done: "
+
+
+async def test_a_failed_response_with_an_unknown_code_is_retried(server):
+    server.codes = ["internal_error"]
+    model = openai_agents.model(agents.OpenAIProvider(use_responses=True).get_model("mock"))
+    assert await result_of(runners.output(agents.Agent("shop", model=model)), "hello") == "Done: "
+
+
+async def test_a_policy_for_the_approval_of_mcp_tools_lets_them_run():
+    async with MCPServerStdio({"command": sys.executable, "args": [mcp_shop.__file__]}, name="shop") as mcp:
+        config = {"tool_needs_approval": lambda *_: False}
+        agent = runners.shop(mcp_servers=[openai_agents.mcp_server(mcp)], mcp_config=config)
+        assert await result_of(runners.output(agent), "stock") == "Done: plenty"
+
+
+async def test_each_attempt_gets_the_arguments_that_an_approval_policy_has_seen(server):
+    async def needs_approval(*_):
+        return False
+
+    @openai_agents.tool(retry=flotilla.Retry(2))
+    @agents.function_tool(needs_approval=needs_approval)
+    async def pay(orders: list[str]) -> None:
+        seen.append(orders.pop())
+        if len(seen) == 1:
+            raise ConnectionError
+
+    seen, server.replies = collections.UserList(), [(call_of("pay", '{"orders": ["A", "B"]}'), "")]
+    await result_of(runners.output(runners.shop(tools=[pay])), "pay")
+    assert seen == ["B", "B"]
+
+
+async def test_a_wrapped_session_in_memory_is_refused():
+    async def ask(_):
+        openai_agents.session(lambda: types.SimpleNamespace(underlying_session=agents.SQLiteSession("ann")))
+
+    assert "in memory" in await refusal_of(ask)
+
+
+async def test_an_at_most_once_tool_cannot_opt_out_of_its_step():
+    async def refund() -> None:
+        pass
+
+    agent = shop(Durability(tools=ONCE), tools=[Tool(refund, durable=False)])
+    assert "remove its durable=False" in await refusal_of(output(agent), "refund")
+
+
+async def test_a_prefix_does_not_hide_the_at_most_once_tool_of_a_delegate():
+    async def delegate() -> str:
+        return await output(billing)("till_refund")
+
+    billing = shop(Durability(tools=ONCE), toolsets=[FunctionToolset([refund], id="till").prefixed("till")])
+    with pytest.raises(flotilla.RunFailed, match="at-most-once tool 'refund' could repeat"):
+        await result_of(output(shop(tools=[delegate])), "delegate")
+
+
+async def test_the_timeout_of_a_delegates_at_most_once_tool_leaves_its_outcome_unknown():
+    async def refund() -> None:
+        await asyncio.Event().wait()
+
+    async def delegate() -> str:
+        return await output(billing)("refund")
+
+    billing = shop(Durability(tools=ONCE), tools=[Tool(refund, timeout=0.05)])
+    agent = shop(Durability(tools={"delegate": ONCE["refund"]}), tools=[delegate])
+    with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+        await result_of(output(agent), "delegate")
