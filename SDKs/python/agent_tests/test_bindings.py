@@ -75,38 +75,37 @@ TOOLS = {
 }
 
 
-def retried(tool_for, *attempts):
-    async def pay(state, runtime):
-        names = attempts[runtime.execution_info.node_attempt - 1]
-        results = [await tool_for(name).ainvoke({}) for name in names]
-        if runtime.execution_info.node_attempt == 1:
-            raise ConnectionError
-        return {"messages": [" ".join(results)]}
-
+def resumed(tool_for, first, second):
     async def ask(_):
-        return (await graph.ainvoke({"messages": []}))["messages"][-1].content
+        async def pay(state):
+            results = [await tool_for(name).ainvoke({}) for name in next(runs)]
+            interrupt("Go on?")
+            return {"messages": [" ".join(results)]}
+
+        runs = iter([first, second])
+        graph = StateGraph(MessagesState).add_node(pay).add_edge(START, "pay").compile(checkpointer())
+        await graph.ainvoke({"messages": []}, THREAD)
+        return (await graph.ainvoke(Command(resume=True), THREAD))["messages"][-1].content
 
     ledger.clear()
-    graph = StateGraph(MessagesState).add_node(pay, retry_policy=RetryPolicy(initial_interval=0.01))
-    graph = graph.add_edge(START, "pay").compile()
     return ask
 
 
 @pytest.mark.parametrize("kind", TOOLS)
 async def test_each_customer_gets_its_own_result_and_no_call_repeats(kind):
-    assert await result_of(retried(TOOLS[kind], ["ann", "bob"], ["bob", "ann", "cy"])) == "bob ann cy"
+    assert await result_of(resumed(TOOLS[kind], ["ann", "bob"], ["bob", "ann", "cy"])) == "bob ann cy"
     assert ledger == ["ann", "bob", "cy"]
 
 
 @pytest.mark.parametrize("kind", sorted(TOOLS.keys() - {"module"}))
 async def test_a_tool_with_another_binding_cannot_take_the_place_of_a_call(kind):
     with pytest.raises(flotilla.RunFailed, match="pass a customer as an argument"):
-        await result_of(retried(TOOLS[kind], ["ann"], ["bob"]))
+        await result_of(resumed(TOOLS[kind], ["ann"], ["bob"]))
     assert ledger == ["ann"]
 
 
 async def test_another_tool_of_a_module_is_called_although_it_has_the_same_name():
-    assert await result_of(retried(DECLARED.get, ["ann"], ["bob"])) == "bob"
+    assert await result_of(resumed(DECLARED.get, ["ann"], ["bob"])) == "bob"
 
 
 async def test_an_inline_tool_may_assign_a_variable_of_the_workflow():
@@ -118,7 +117,7 @@ async def test_an_inline_tool_may_assign_a_variable_of_the_workflow():
             return "ann"
 
         spent, own = 0, tool(credit, inline=True)
-        await retried(lambda _: own, ["ann"], ["ann"])(script)
+        await resumed(lambda _: own, ["ann"], ["ann"])(script)
         return spent
 
     assert await result_of(ask) == 10
@@ -130,7 +129,7 @@ async def test_a_change_inside_a_captured_object_makes_no_other_call():
         return tool(account.credit)
 
     account = Account("ann")
-    assert await result_of(retried(tool_for, ["ann"], ["ann"])) == "ann"
+    assert await result_of(resumed(tool_for, ["ann"], ["ann"])) == "ann"
     assert ledger == ["ann"]
 
 
@@ -143,7 +142,7 @@ async def test_a_tool_may_capture_what_its_node_gets_or_builds(is_retry):
             """Credits."""
             return credited(bool(state["messages"] and config and runtime and helper))
 
-        await tool(credit).ainvoke({})
+        await tool(credit, at_most_once=is_retry).ainvoke({})
         if is_retry and runtime.execution_info.node_attempt == 1:
             raise ConnectionError
         interrupt("Go on?")

@@ -314,7 +314,7 @@ async def test_a_failed_tool_repeats_for_a_retry_but_not_for_an_interrupt(is_int
 
     async def body() -> None:
         try:
-            await send.ainvoke({})
+            await send.ainvoke({"type": "tool_call", "id": "0", "name": "send", "args": {}})
         except ValueError:
             if not is_interrupt:
                 raise

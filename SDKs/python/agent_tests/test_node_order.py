@@ -7,20 +7,33 @@ from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import Command, RetryPolicy, interrupt
 
 import flotilla
+from flotilla import _encoding
 from flotilla.langgraph import checkpointer, tool
 from shops import result_of
-from test_langgraph import THREAD
+from test_langgraph import THREAD, chat
 
 pytestmark = pytest.mark.flotilla
 ledger = collections.UserList()
 
 
-@tool
-def charge(amount: int) -> None:
+@flotilla.step
+def book(amount: int) -> None:
     """Charges. The second call fails if its amount is odd."""
     ledger.append(amount)
     if len(ledger) == 2 and amount % 2:
         raise ConnectionError
+
+
+@tool
+def charge(amount: int) -> None:
+    """Charges."""
+    book(amount)
+
+
+@tool(inline=True)
+async def kept(amount: int) -> None:
+    """Charges, and keeps its result in a retry."""
+    await book(amount)
 
 
 @pytest.fixture(autouse=True)
@@ -45,13 +58,13 @@ async def test_a_later_equal_call_is_not_taken_for_a_finished_one(amounts, inter
             while todo:
                 if interrupts and len(todo) == len(amounts) - 1:
                     interrupt("Go on?")
-                await charge.ainvoke({"amount": todo[0]})
+                await (charge if interrupts else kept).ainvoke({"amount": todo[0]})
                 todo.pop(0)
 
         todo = list(amounts)
         await run_twice(pay)
 
-    with pytest.raises(flotilla.RunFailed, match="may be another call of tool 'charge'"):
+    with pytest.raises(flotilla.RunFailed, match=r"may be another call of tool '(charge|kept)'"):
         await result_of(ask)
 
 
@@ -88,7 +101,8 @@ async def test_a_call_in_a_chain_cannot_follow_the_interrupt_that_it_has_precede
 
 
 @pytest.mark.parametrize("is_bound", [False, True])
-async def test_a_batch_repeats_only_its_failed_call_until_that_succeeds(is_bound):
+async def test_a_batch_of_inline_tools_repeats_only_its_failed_call_until_that_succeeds(is_bound):
+    @flotilla.step
     def deliver(name: str) -> None:
         """Sends."""
         ledger.append(name)
@@ -96,11 +110,11 @@ async def test_a_batch_repeats_only_its_failed_call_until_that_succeeds(is_bound
             raise ConnectionError
 
     def bound(name):
-        def send() -> None:
+        async def send() -> None:
             """Sends."""
-            deliver(name)
+            await deliver(name)
 
-        return tool(send).ainvoke({})
+        return tool(send, inline=True).ainvoke({})
 
     async def pay(state):
         errors = []
@@ -108,11 +122,109 @@ async def test_a_batch_repeats_only_its_failed_call_until_that_succeeds(is_bound
             try:
                 await (bound(name) if is_bound else send.ainvoke({"name": name}))
                 await send.ainvoke({"name": f"log {name}"})
-            except ConnectionError as error:
+            except Exception as error:
                 errors.append(error)
         if errors:
             raise errors[0]
 
-    send = tool(deliver)
+    @tool(inline=True)
+    async def send(name: str) -> None:
+        """Sends."""
+        await deliver(name)
+
     await result_of(lambda _: run_twice(pay))
     assert ledger == ["ann", "bob", "log bob", "ann", "ann", "log ann"]
+
+
+async def test_a_retry_repeats_the_direct_call_that_its_node_has_undone():
+    @tool
+    def act(what: str) -> None:
+        """Acts."""
+        ledger.append(what)
+        if ledger == ["reserve", "charge"]:
+            raise ConnectionError
+
+    async def pay(state):
+        await act.ainvoke({"what": "reserve"})
+        try:
+            await act.ainvoke({"what": "charge"})
+        finally:
+            await act.ainvoke({"what": "release"})
+
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == ["reserve", "charge", "release"] * 2
+
+
+async def test_a_retry_asks_the_model_again_after_a_direct_call_has_rejected_its_answer(server):
+    async def pay(state, runtime):
+        await chat().ainvoke("hello")
+        await charge.ainvoke({"amount": 10})
+        if runtime.execution_info.node_attempt == 1:
+            raise ConnectionError
+
+    await result_of(lambda _: run_twice(pay))
+    assert len(server.requests) == 2
+
+
+async def test_a_retry_keeps_the_calls_before_an_answered_interrupt():
+    async def pay(state):
+        await charge.ainvoke({"amount": 10})
+        interrupt("Go on?")
+        await charge.ainvoke({"amount": 21})
+
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [10, 21, 21]
+
+
+async def test_a_resumed_node_makes_another_request_with_other_settings(server):
+    async def ask(_):
+        async def pay(state):
+            await chat().bind(temperature=next(temperatures)).ainvoke("hello")
+            interrupt("Go on?")
+
+        temperatures = iter([0, 1])
+        await run_twice(pay)
+
+    await result_of(ask)
+    assert [each["temperature"] for each in server.requests] == [0, 1]
+
+
+async def test_a_retry_continues_a_list_of_equal_direct_calls():
+    async def ask(_):
+        async def pay(state):
+            while todo:
+                await charge.ainvoke({"amount": todo[0]})
+                todo.pop(0)
+
+        todo = [10, 21, 10]
+        await run_twice(pay)
+
+    await result_of(ask)
+    assert ledger == [10, 21, 21, 10]
+
+
+async def test_a_failed_direct_call_repeats_after_an_interrupt():
+    async def pay(state):
+        await charge.ainvoke({"amount": 10})
+        try:
+            await charge.ainvoke({"amount": 21})
+        except ConnectionError:
+            interrupt("Fix the card")
+
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [10, 21, 21]
+
+
+async def test_the_log_names_a_kept_call_that_its_node_may_have_undone(caplog):
+    async def pay(state):
+        await kept.ainvoke({"amount": 10})
+        try:
+            await charge.ainvoke({"amount": 21})
+        except ConnectionError:
+            await charge.ainvoke({"amount": -10})
+            raise
+
+    _encoding.warn.cache_clear()
+    await result_of(lambda _: run_twice(pay))
+    assert "keeps the result of tool 'kept'" in caplog.text
+    caplog.clear()

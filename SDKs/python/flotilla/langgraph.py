@@ -51,6 +51,7 @@ __all__ = ["checkpointer", "model", "tool"]
 
 M = TypeVar("M", bound=BaseChatModel)
 
+_ADDRESSES = ("openai_api_base", "anthropic_api_url", "azure_endpoint", "base_url")
 _INPUTS = ("human", "user", "tool")
 _NO_USAGE = {"input_tokens": 0, "output_tokens": 0, "total_tokens": 0}
 
@@ -165,7 +166,9 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         offered += [kwargs.get(name) for name in ("previous_response_id", "conversation")]
         offered += [[(call["name"], call["args"]) for call in getattr(each, "tool_calls", ())] for each in messages]
         detail = digest([self._get_ls_params(**kwargs).get("ls_model_name"), offered, *map(_content, messages)])
-        recorded = await once(ensure_config(), "model", identity, start, detail=detail)
+        settings = [self._get_ls_params(**kwargs), *(getattr(self, name, None) for name in _ADDRESSES)]
+        settings += [list(schema.model_fields)] if is_typed else []
+        recorded = await once(ensure_config(), "model", identity, start, detail=digest([detail, settings]))
         # The node may change its answer, and then run again.
         recorded = deepcopy(recorded)
         answers = zip(messages_from_dict(recorded["messages"]), recorded["infos"], strict=True)

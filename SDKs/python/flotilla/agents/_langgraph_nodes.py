@@ -20,7 +20,7 @@ from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
 from ._calls import refuse
 from ._langgraph_answers import answers_of
-from ._langgraph_order import Position, Progress, refuse_equal
+from ._langgraph_order import Position, Progress, refuse_equal, warn_of_undone
 from ._langgraph_repeats import SCRATCHPAD, failed_tasks, interrupted_tasks, node_of, run_of, running_node
 from ._replay import YIELDS_MAX, count, local
 
@@ -53,6 +53,8 @@ class _Call:
     unrepeatable: str
     #: That of a tool's call without an ID.
     position: Position | None
+    #: Whether it repeats after its own error or that of its node, as in LangGraph.
+    restarts: bool
     #: Whether a fallback or a second try has made up for the call's failure.
     is_handled: bool = False
     #: Whether the node has called a tool after this call.
@@ -139,13 +141,24 @@ class _Node:
                 return taken
         # Another answer would repeat a tool that is still running, or that has finished unseen.
         is_used = any(not each.task.done() or each.has_finished_unseen for each in self.calls.values() if each.is_tool)
-        if (run.node_attempt > 1 or run.task_id in failed_tasks()) and not is_used:
+        if run.node_attempt > 1 or run.task_id in failed_tasks():
+            self._forget_direct_calls()
             # The node may have failed because of these answers.
-            for slot in self.unused:
+            for slot in () if is_used else self.unused:
                 self.calls.pop(slot, None)
         self.unused.clear()
         self._runs.append((run, taken := collections.defaultdict[object, set[int]](set)))
         return taken
+
+    def _forget_direct_calls(self) -> None:
+        """Drops those of the failed run, which may have undone their effects, or have failed because of a result."""
+        ended = [each for each in self.calls.values() if each.task.done()]
+        warn_of_undone([(each.position, each.has_failed, each.restarts) for each in ended if each.position])
+        for slot, each in [*self.calls.items()]:
+            if each.restarts and each.run_number == len(self._runs) - 1 and each.task.done():
+                each.is_handled = False
+                if not each.has_failed:
+                    del self.calls[slot]
 
     def occurrence(self, run: Any, key: tuple[Any, str, str], places: tuple[int, ...], detail: str) -> int:
         """Prefers the call of the same branch, because remembered results change the order of the branches."""
@@ -260,6 +273,7 @@ async def once(
     detail: str = "",
     name: str = "",
     is_direct: bool = False,
+    restarts: bool = False,
 ) -> Any:
     """Calls `start` with a config, unless an earlier run of the node has made this occurrence of the call."""
     proceed()
@@ -292,7 +306,7 @@ async def once(
                     node.unused.clear()
         for each in failed:
             each.is_handled = not each.task.cancelled()
-        if kind not in ("model", "defaults"):
+        if kind not in ("model", "defaults") and not restarts:
             node.unused.clear()
         return result
 
@@ -314,7 +328,7 @@ async def once(
             await node.check_new_tool(run, unrepeatable)
     for (other, index), each in node.calls.items() if kind == "tool" else ():
         each.precedes_tool |= index in node.taken(run)[other]
-    if known and known.has_failed and not known.was_stopped and run.node_attempt == 1:
+    if known and known.has_failed and not known.was_stopped and run.node_attempt == 1 and not restarts:
         # The answer to an interrupt is no retry.
         repeats_failure = repeats_failure and run.task_id not in interrupted_tasks()
     if known is None or (repeats_failure and known.has_failed and not known.is_handled):
@@ -334,6 +348,7 @@ async def once(
             node.number_of(run),
             unrepeatable,
             position,
+            restarts,
         )
         known.task.add_done_callback(known.note_end)
         # The next run lacks this task, and must have the same places.

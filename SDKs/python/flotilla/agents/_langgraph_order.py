@@ -6,6 +6,7 @@ A direct call of a tool has no ID, so a later equal call would then get the resu
 import dataclasses
 from typing import NoReturn
 
+from .._encoding import warn
 from ..errors import WrongState
 from ._agent_runs import noting
 from ._replay import count
@@ -52,6 +53,18 @@ class Progress:
         is_moved = self.has_new_call and self.redone < 0 and own.path != finished.path
         if own.interrupts > finished.interrupts or (is_alone and (is_moved or self.redone > finished.number)):
             refuse_equal(own.tool)
+
+
+def warn_of_undone(calls: list[tuple[Position, bool, bool]]) -> None:
+    """Precedes a retry. It gets the direct calls, and whether each has failed and whether it repeats."""
+    failure = max((place.number for place, has_failed, _ in calls if has_failed), default=-1)
+    later = {place.tool for place, _, _ in calls if place.number > failure}
+    for place, has_failed, repeats in calls:
+        if place.number < failure and not (has_failed or repeats) and later - {place.tool}:
+            warn(
+                f"the retry of a node keeps the result of tool '{place.tool}', although the node has called "
+                f"{sorted(later)} after a failure; if that has undone its effect, retry in a loop inside the node"
+            )
 
 
 def refuse_equal(tool: str) -> NoReturn:

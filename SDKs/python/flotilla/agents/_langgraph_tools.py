@@ -226,7 +226,15 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 key, detail = identity, versioned
             with keeping_changes(node, call.name, identity, source if options.inline else None, context):
                 outcome = await once(
-                    config, "tool", key, start, not options.at_most_once, detail + binding, call.name, not call.call_id
+                    config,
+                    "tool",
+                    key,
+                    start,
+                    not options.at_most_once,
+                    detail + binding,
+                    call.name,
+                    is_direct=not call.call_id,
+                    restarts=not (call.call_id or options.at_most_once or options.inline or needs_approval),
                 )
             if isinstance(outcome, _Denied):
                 return denied(outcome.answer)
