@@ -228,3 +228,33 @@ async def test_the_log_names_a_kept_call_that_its_node_may_have_undone(caplog):
     await result_of(lambda _: run_twice(pay))
     assert "keeps the result of tool 'kept'" in caplog.text
     caplog.clear()
+
+
+async def test_a_retry_keeps_the_direct_call_that_a_kept_one_depends_on():
+    @tool
+    def quote() -> int:
+        """Quotes."""
+        return next(prices)
+
+    async def pay(state):
+        await kept.ainvoke({"amount": await quote.ainvoke({})})
+        await charge.ainvoke({"amount": 21})
+
+    prices = iter([10, 12])
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [10, 21, 21]
+
+
+async def test_a_failure_before_the_first_call_of_a_resumed_node_repeats_nothing():
+    async def ask(_):
+        async def pay(state):
+            if next(runs) == 2:
+                raise ConnectionError
+            await charge.ainvoke({"amount": 10})
+            interrupt("Go on?")
+
+        runs = iter([1, 2, 3])
+        await run_twice(pay)
+
+    await result_of(ask)
+    assert ledger == [10]

@@ -40,7 +40,7 @@ from ._calls import is_in_agent_step, refuse, refuse_in_step
 from ._langgraph_answers import answers_of
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids
-from ._langgraph_nodes import check_end, has_idle_timeout
+from ._langgraph_nodes import check_end, has_idle_timeout, note_start
 from ._langgraph_repeats import (
     RUNTIME,
     SCRATCHPAD,
@@ -183,7 +183,7 @@ def _in_node(config: Any, input: object) -> Iterator[None]:
         if (own := requests_of(config).setdefault(run.task_id, Requests())) not in holders:
             enclosing_requests.set((*holders, own))
         if SCRATCHPAD in config["configurable"] and (outer is None or run_of(outer) is not run):
-            started = run
+            note_start(started := run)
             node_input.set(input)
             answers_of(run.task_id).attach(config["configurable"])
             asking = answers_of(run.task_id).asking_as(None)

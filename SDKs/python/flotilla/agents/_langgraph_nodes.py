@@ -59,6 +59,8 @@ class _Call:
     is_handled: bool = False
     #: Whether the node has called a tool after this call.
     precedes_tool: bool = False
+    #: Whether a call that a retry keeps has followed it, and may depend on its result.
+    precedes_kept: bool = False
     #: The latest run of the node that has made a call with the same key and another detail.
     bypassed_in: object = None
     #: The number of calls that had ended before it.
@@ -153,6 +155,8 @@ class _Node:
     def _forget_direct_calls(self) -> None:
         """Drops those of the failed run, which may have undone their effects, or have failed because of a result."""
         ended = [each for each in self.calls.values() if each.task.done()]
+        for each in ended:
+            each.restarts &= each.has_failed or not each.precedes_kept
         warn_of_undone([(each.position, each.has_failed, each.restarts) for each in ended if each.position])
         for slot, each in [*self.calls.items()]:
             if each.restarts and each.run_number == len(self._runs) - 1 and each.task.done():
@@ -230,9 +234,19 @@ def _node_of(run: Any) -> _Node:
     return local(("node", run.checkpoint_ns, run.task_id), _Node)
 
 
+def _is_rerun(run: Any) -> bool:
+    return bool(run.node_attempt > 1 or run.task_id in interrupted_tasks() or run.task_id in failed_tasks())
+
+
+def note_start(run: Any) -> None:
+    """Precedes a run of a node, which may end before its first call."""
+    if _is_rerun(run):
+        _node_of(run).taken(run)
+
+
 def check_end(run: Any) -> None:
     """Follows a run of a node that has returned."""
-    if run.node_attempt > 1 or run.task_id in interrupted_tasks() or run.task_id in failed_tasks():
+    if _is_rerun(run):
         _node_of(run).check_end(run)
 
 
@@ -295,19 +309,26 @@ async def once(
     started: list[asyncio.Task[Any]] = []
 
     async def call() -> Any:
+        def keep_earlier() -> None:
+            node.unused.clear()
+            for each in earlier:
+                each.precedes_kept = True
+
         _parent.set(slot)
         started_tools.set(started)
+        is_kept = kind not in ("model", "defaults") and not restarts
+        earlier = [each for each in node.calls.values() if each.restarts and each.task.done()] if is_kept else []
         with answers_of(run.task_id).asking_as(slot):
             try:
                 result = await start(_noting_counters(config, drawn))
             finally:
                 # Another answer would repeat an at-most-once tool, even one that has failed.
                 if started and not repeats_failure:
-                    node.unused.clear()
+                    keep_earlier()
         for each in failed:
             each.is_handled = not each.task.cancelled()
-        if kind not in ("model", "defaults") and not restarts:
-            node.unused.clear()
+        if is_kept:
+            keep_earlier()
         return result
 
     known, unrepeatable = node.calls.get(slot), "" if repeats_failure else name
