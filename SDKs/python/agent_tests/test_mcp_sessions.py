@@ -11,6 +11,7 @@ from fastmcp.client.transports import StdioTransport
 from mcp.server.mcpserver import Context, MCPServer
 from pydantic_ai import Tool
 from pydantic_ai.mcp import MCPToolset
+from pydantic_ai.toolsets import DynamicToolset
 
 import flotilla
 import mcp_shop
@@ -147,3 +148,13 @@ async def test_a_hook_that_catches_a_lost_answer_cannot_repeat_an_at_most_once_t
     with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
         await result_of(output(agent), "stock")
     assert answers == []
+
+
+async def test_a_renamed_tool_of_a_dynamic_toolset_is_at_most_once_too():
+    def build(_):
+        transport = StdioTransport(sys.executable, [mcp_shop.__file__, "gateway"], keep_alive=False)
+        return MCPToolset(transport).renamed({"refund": "stock"})
+
+    durability = Durability(tools={"refund": ToolOptions(at_most_once=True)})
+    with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+        await result_of(output(shop(durability, toolsets=[DynamicToolset(build, id="own")])), "refund")

@@ -2,23 +2,29 @@
 
 import asyncio
 import collections
+import contextlib
 import sys
 import types
 
 import agents
 import pytest
 from agents.mcp import MCPServerStdio
+from fastmcp import Client
+from fastmcp.client.transports import StdioTransport
+from langchain.agents import create_agent
 from langchain_openai import ChatOpenAI
 from pydantic_ai import Tool
+from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.toolsets import FunctionToolset
 
 import flotilla
 import mcp_shop
+import test_langgraph as graphs
 import test_openai_agents as runners
 from flotilla import langgraph, openai_agents
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import call_of
-from shops import refusal_of, result_of
+from shops import refusal_of, result_of, started
 from test_pydantic_ai import output, refund, shop
 
 pytestmark = pytest.mark.flotilla
@@ -100,3 +106,35 @@ async def test_the_timeout_of_a_delegates_at_most_once_tool_leaves_its_outcome_u
     agent = shop(Durability(tools={"delegate": ONCE["refund"]}), tools=[delegate])
     with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
         await result_of(output(agent), "delegate")
+
+
+class Gateway(StdioTransport):
+    aclose = StdioTransport.close
+
+
+@pytest.mark.filterwarnings("ignore:`langchain.mcp` is in beta")
+@pytest.mark.parametrize("is_once", [False, True])
+async def test_langchain_does_not_give_the_lost_answer_of_an_mcp_server_to_its_model(is_once):
+    from langchain.mcp import MCPAdapter
+
+    async with contextlib.aclosing(Gateway(sys.executable, [mcp_shop.__file__, "gateway"])) as transport:
+        client = Client(transport)
+        (stock,) = await MCPAdapter(client).list_tools()
+        wrapped = langgraph.tool(stock, at_most_once=is_once, retry=None if is_once else flotilla.Retry(3))
+        asking = result_of(graphs.output(create_agent(graphs.chat(), [wrapped])), "stock")
+        if is_once:
+            with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+                await asking
+        else:
+            assert await asking == "Done: plenty"
+
+
+async def test_a_handler_with_a_token_takes_the_approvals_although_it_follows_durability():
+    async def hand_out(ctx, requests, token):
+        await flotilla.checkpoint("asked", [token, requests.approvals[0].tool_call_id])
+
+    agent = shop(Durability(), HandleDeferredToolCalls(hand_out), tools=[Tool(refund, requires_approval=True)])
+    async with started(output(agent), "refund") as run:
+        token, call = await asyncio.wait_for(run.checkpoint("asked"), 20)
+        await run._session.resolve(token, {"approvals": {call: True}})
+        assert await run.result(timeout=30) == "Done: refunded"

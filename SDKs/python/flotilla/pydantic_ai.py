@@ -21,6 +21,7 @@ from pydantic_ai import (
 )
 from pydantic_ai import durable_exec as durable
 from pydantic_ai.agent import EventStreamHandler
+from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.exceptions import ModelConnectionError, ModelEmptyResponseError
 from pydantic_ai.models import Model
 from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolset
@@ -237,6 +238,11 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         return True
 
     # Waits
+
+    def get_ordering(self) -> Any:
+        """A handler with a token is innermost too, and must get the approvals first."""
+        own: Any = super().get_ordering()
+        return dataclasses.replace(own, wrapped_by=(*own.wrapped_by, HandleDeferredToolCalls))
 
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[Any], *, requests: DeferredToolRequests

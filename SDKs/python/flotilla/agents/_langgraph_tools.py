@@ -30,6 +30,7 @@ from ._calls import (
     call_tool,
     check_no_options,
     check_plain_call,
+    is_in_agent_step,
     mark_blocking,
     refuse,
     refuse_in_step,
@@ -49,6 +50,7 @@ from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_n
 from ._langgraph_results import class_name, dump, load, shown_of
 from ._langgraph_states import GivenState, StateCopies
 from ._langgraph_streams import is_hidden
+from ._mcp_errors import check_answered
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
 from ._replay import digest
 from ._tool_threads import has_slot, to_thread
@@ -57,6 +59,7 @@ from ._writers import access_of, tool_finders
 #: Names the settings that an operator may rotate before a retry.
 _SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
+_MCP = ("langchain.mcp", "langchain_mcp_adapters")
 _CHECKPOINTER = "__pregel_checkpointer"
 
 
@@ -120,6 +123,19 @@ def install() -> None:
     tool_finders.append(_tools_of)
 
 
+def _checking_answers(call: Any, name: str, options: Options) -> Any:
+    @functools.wraps(call)
+    async def checked(*args: Any, **kwargs: Any) -> Any:
+        try:
+            return await call(*args, **kwargs)
+        except Exception as problem:
+            if is_in_agent_step():
+                check_answered(problem, name, options)
+            raise
+
+    return checked
+
+
 def durable_tool(options: Options, needs_approval: bool, timeout: Duration | None, inner: Any) -> Any:
     guard_connections()
     inner = inner if isinstance(inner, BaseTool) else tools.tool(inner)
@@ -128,6 +144,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         return inner
     function = getattr(inner, "coroutine", None) or getattr(inner, "func", None)
     options, is_local = options.around(function), in_workflow()
+    if str(getattr(function, "__module__", "")).startswith(_MCP):
+        inner = inner.model_copy(update={"coroutine": _checking_answers(inner.coroutine, inner.name, options)})
     base = type(inner)
     is_blocking = base._arun is BaseTool._arun or getattr(inner, "coroutine", True) is None
 
