@@ -425,3 +425,30 @@ async def test_an_enum_keeps_its_class_in_a_member_without_a_type():
 
     ask = asker("pydantic-ai", act, 1)
     assert await result_of(shop)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_tool_that_raises_an_error_of_flotilla_keeps_its_changes(name):
+    async def act(basket, number):
+        basket.count += 1
+        raise flotilla.NotFound("no such order")
+
+    async def shop(_):
+        with contextlib.suppress(flotilla.NotFound):
+            await ask(basket := Basket())
+        return basket.count
+
+    ask = asker(name, act, 1)
+    assert await result_of(shop) == 1
+
+
+async def test_the_log_names_the_changes_that_an_error_which_ends_the_agent_drops(caplog):
+    async def act(basket, number):
+        basket.count += 1
+        raise flotilla.WrongState("closed")
+
+    _encoding.warn.cache_clear()
+    with pytest.raises(flotilla.RunFailed, match="closed"):
+        await result_of(lambda _: asker("pydantic-ai", act, 1)(Basket()))
+    assert "has lost its changes to ['count']" in caplog.text
+    caplog.clear()

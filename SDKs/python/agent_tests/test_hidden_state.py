@@ -1,5 +1,6 @@
 """State that neither JSON nor `==` shows: the set fields of a model, rounded values and the state of C objects."""
 
+import asyncio
 import dataclasses
 import io
 import itertools
@@ -122,6 +123,7 @@ async def test_a_change_that_a_serializer_rounds_away_is_kept():
         (lambda: iter([1, 2]), next),
         (lambda: (each for each in (1, 2)), next),
         (io.StringIO, lambda held: held.write("a")),
+        (asyncio.Queue, lambda held: held.put_nowait(1)),
         (lambda: random.Random(1), random.Random.random),
     ],
 )

@@ -277,20 +277,26 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
             )
 
     async def attempt() -> dict[str, Any]:
+        def warn_of_loss(event: str) -> None:
+            with contextlib.suppress(Unencodable):
+                # After a crash, the next owner repeats the attempt.
+                if not execution.is_over and (changed := recorded()):
+                    warn(f"step '{name}' {event}, and has lost its changes to {sorted(changed)} of its context")
+
         nonlocal latest
         latest = recorded = changes.begin()
         try:
             result = well_formed(await _unless_refused(body))
         except asyncio.CancelledError:
-            with contextlib.suppress(Unencodable):
-                # After a crash, the next owner repeats the attempt.
-                if not execution.is_over and (changed := recorded()):
-                    warn(f"step '{name}' was interrupted, and has lost its changes to {sorted(changed)} of its context")
+            warn_of_loss("was interrupted")
             raise
         except Exception as problem:
-            if isinstance(problem, FlotillaError):
+            if isinstance(problem, (*UNRECORDED, RunCancelled)):
+                warn_of_loss("has ended its agent")
                 raise
-            if not (changed := recorded()) and _error_classes.is_registered(problem):
+            if not (changed := recorded()) and (
+                isinstance(problem, FlotillaError) or _error_classes.is_registered(problem)
+            ):
                 raise
             raise CallFailed(problem, changed, response) from problem
         # A model or a tool may return any number, and the engine refuses some.

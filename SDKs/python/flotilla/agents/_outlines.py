@@ -1,12 +1,14 @@
 """Describes a value within this process, to find the changes that its JSON does not show."""
 
 import array
+import asyncio
 import collections
 import contextlib
 import functools
 import io
 import itertools
 import operator
+import queue
 import random
 import sys
 import types
@@ -42,6 +44,8 @@ def state_of(part: Any) -> object:
     """Returns the state of a standard object that has no attributes for it, or None."""
     if isinstance(part, _BUFFERS):
         return hash(bytes(part) if isinstance(part, array.array) else part.closed or part.getvalue())
+    if isinstance(part, asyncio.Queue | queue.Queue):
+        return part.qsize()
     if type(part) is random.Random:
         return hash(part.getstate()[1])
     if isinstance(part, types.GeneratorType):
