@@ -18,6 +18,7 @@ from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolRuntime
 from langgraph.types import Command, interrupt
+from pydantic import BaseModel
 
 import flotilla
 from flotilla.agents import ApprovalRequest, ToolCall
@@ -285,3 +286,17 @@ async def test_a_known_integration_must_end_its_stream_with_a_finish_reason():
     cut = model(ChatGroq(messages=iter([[{"type": "text", "text": "The refund is "}]])), retry=flotilla.Retry(1))
     with pytest.raises(flotilla.RunFailed, match="require_finish_signal=False"):
         await result_of(cut.ainvoke, "hello")
+
+
+class Order(BaseModel):
+    cents: int
+
+
+async def test_a_direct_call_cannot_change_its_argument():
+    @tool
+    def discount(order: Order) -> None:
+        """Discounts."""
+        order.cents -= 20
+
+    with pytest.raises(flotilla.RunFailed, match="return the new value"):
+        await result_of(lambda _: discount.ainvoke({"order": Order(cents=100)}))

@@ -1,10 +1,12 @@
 """A node runs again, and continues where it has stopped instead of repeating its calls."""
 
 import collections
+import contextlib
 
 import pytest
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import Command, RetryPolicy, interrupt
+from pydantic import BaseModel, Field, SecretStr
 
 import flotilla
 from flotilla import _encoding
@@ -176,17 +178,18 @@ async def test_a_retry_keeps_the_calls_before_an_answered_interrupt():
     assert ledger == [10, 21, 21]
 
 
-async def test_a_resumed_node_makes_another_request_with_other_settings(server):
+@pytest.mark.parametrize("setting", ["temperature", "seed"])
+async def test_a_resumed_node_makes_another_request_with_other_settings(setting, server):
     async def ask(_):
         async def pay(state):
-            await chat().bind(temperature=next(temperatures)).ainvoke("hello")
+            await chat().bind(**{setting: next(values)}).ainvoke("hello")
             interrupt("Go on?")
 
-        temperatures = iter([0, 1])
+        values = iter([0, 1])
         await run_twice(pay)
 
     await result_of(ask)
-    assert [each["temperature"] for each in server.requests] == [0, 1]
+    assert [each[setting] for each in server.requests] == [0, 1]
 
 
 async def test_a_retry_continues_a_list_of_equal_direct_calls():
@@ -258,3 +261,28 @@ async def test_a_failure_before_the_first_call_of_a_resumed_node_repeats_nothing
 
     await result_of(ask)
     assert ledger == [10]
+
+
+class Card(BaseModel):
+    number: SecretStr
+    holder: str = Field("", exclude=True)
+
+
+@pytest.mark.parametrize("second", [{"number": "2222"}, {"number": "1111"}, {"number": "1111", "holder": "bob"}])
+async def test_a_resumed_node_tells_arguments_apart_by_what_their_json_hides(second):
+    @tool
+    def debit(card: Card) -> None:
+        """Debits."""
+        ledger.append(card.number.get_secret_value())
+
+    async def ask(_):
+        async def pay(state):
+            await debit.ainvoke({"card": Card(**next(cards))})
+            interrupt("Go on?")
+
+        cards = iter([{"number": "1111"}, second])
+        await run_twice(pay)
+
+    with pytest.raises(flotilla.RunFailed, match="runs again") if "holder" in second else contextlib.nullcontext():
+        await result_of(ask)
+    assert ledger == sorted({"1111", second["number"]})

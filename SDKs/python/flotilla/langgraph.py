@@ -166,7 +166,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         offered += [kwargs.get(name) for name in ("previous_response_id", "conversation")]
         offered += [[(call["name"], call["args"]) for call in getattr(each, "tool_calls", ())] for each in messages]
         detail = digest([self._get_ls_params(**kwargs).get("ls_model_name"), offered, *map(_content, messages)])
-        settings = [self._get_ls_params(**kwargs), *(getattr(self, name, None) for name in _ADDRESSES)]
+        settings: list[object] = [self._get_ls_params(**kwargs), self._get_invocation_params(stop, **kwargs)]
+        settings += [getattr(self, name, None) for name in _ADDRESSES]
         settings += [list(schema.model_fields)] if is_typed else []
         recorded = await once(ensure_config(), "model", identity, start, detail=digest([detail, settings]))
         # The node may change its answer, and then run again.

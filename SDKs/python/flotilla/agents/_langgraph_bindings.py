@@ -1,4 +1,4 @@
-"""Describes what a tool that workflow code has declared is bound to, such as a customer.
+"""Describes what a call is bound to beyond its JSON, such as the customer that its tool captures.
 
 When a node runs again, a call with another binding may be a new one or a repeat, so it cannot replace a finished one.
 """
@@ -19,11 +19,14 @@ from uuid import UUID
 from langchain_core.tools import BaseTool
 from langgraph.prebuilt import ToolRuntime
 from langgraph.runtime import Runtime
+from pydantic import BaseModel
 
+from .._differences import walk
 from ._aliases import parts_of
 from ._context import all_members, is_client
 from ._langgraph_inputs import has_messages, words_of
 from ._langgraph_repeats import node_input
+from ._outlines import is_opaque
 from ._replay import digest, local
 
 _DEPTH_MAX, _WIDTH_MAX, _VALUES_MAX = 6, 100, 2_000
@@ -94,3 +97,16 @@ class _Description:
 def binding_of(tool: BaseTool) -> str:
     """Returns a digest that holds only within one execution."""
     return digest(_Description().of(getattr(tool, "coroutine", None) or getattr(tool, "func", None) or tool))
+
+
+def hidden_in(arguments: object) -> tuple[list[object], str]:
+    """Returns what the JSON of arguments lacks: their secrets, and a binding for excluded fields and other objects."""
+    secrets, others = list[object](), list[object]()
+    for _, part in walk(arguments):
+        if hasattr(type(part), "get_secret_value"):
+            secrets.append(part.get_secret_value())
+        elif isinstance(part, BaseModel):
+            others += [getattr(part, name, None) for name, field in type(part).model_fields.items() if field.exclude]
+        elif not isinstance(part, _SINGLE) and is_opaque(part):
+            others.append(part)
+    return secrets, digest(_Description().of(others)) if others else ""

@@ -40,7 +40,7 @@ from ._context import encoded_members, own_context, unchangeable
 from ._decisions import decisions
 from ._equal_requests import place_of
 from ._events import ApprovalAnswer, ToolCall, with_sorted_sets, without_iterators
-from ._langgraph_bindings import binding_of
+from ._langgraph_bindings import binding_of, hidden_in
 from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
@@ -186,11 +186,13 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         call = ToolCall(kwargs.get("tool_call_id") or "", self.name, shown)
         node = node_of(config)
         injected = _injected(tool_input, call)
+        is_remembered = run_of(node) is not None
+        masked, binding = hidden_in(_given(self, tool_input)) if is_remembered and not call.call_id else ([], "")
+        binding += binding_of(inner) if is_local and is_remembered else ""
         # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.
         identity = digest(
-            [call, injected, None if is_local else id(inner), {} if call.call_id else _own_settings(config)]
+            [call, injected, masked, None if is_local else id(inner), {} if call.call_id else _own_settings(config)]
         )
-        binding = binding_of(inner) if is_local and run_of(node) else ""
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
         source = _source_of(self)
@@ -391,7 +393,12 @@ async def _call(
             if isinstance(item, ToolRuntime):
                 copy, settings = states.copies[name], for_step(item.config)
                 return dataclasses.replace(item, config=settings, context=own, state=copy, stream_writer=discard)
-            return states.copies[name] if name in states.copies else copied(item, {})
+            if name in states.copies:
+                return states.copies[name]
+            # An object without JSON is shared.
+            if (copy := copied(item, {})) is item or call.call_id:
+                return copy
+            return protected(copy, f"its argument '{name}'", "change a copy, or return the new value")
 
         if isinstance(input, dict):
             given = {name: argument(name, item) for name, item in input.items()}
