@@ -452,3 +452,17 @@ async def test_the_log_names_the_changes_that_an_error_which_ends_the_agent_drop
         await result_of(lambda _: asker("pydantic-ai", act, 1)(Basket()))
     assert "has lost its changes to ['count']" in caplog.text
     caplog.clear()
+
+
+async def test_a_function_whose_line_cannot_be_parsed_alone_does_not_pause_a_strict_run():
+    for count in [lambda: 1]:
+        read = count
+
+    async def shop(_):
+        return (await ask(Basket())).output
+
+    async def tool(runtime) -> None:
+        await asyncio.sleep(read() / 1000)
+
+    ask = asker_of("pydantic-ai", [tool])
+    assert await result_of(shop) == "Done: "

@@ -15,6 +15,7 @@ import types
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from .._guard import allow_io
 from .._steps import Step
 from ._aliases import attributes_of, containers_of, parts_of
 from ._context import all_members, encoded_members, public_members
@@ -66,7 +67,9 @@ def _nodes(code: types.CodeType) -> list[ast.AST]:
         return []
     source = "".join(inspect.getblock(lines))
     try:
-        return list(ast.walk(ast.parse(f"if True:\n{source}" if source[:1].isspace() else source)))
+        # Python opens a file to describe a syntax error.
+        with allow_io():
+            return list(ast.walk(ast.parse(f"if True:\n{source}" if source[:1].isspace() else source)))
     except SyntaxError:
         return []
 
