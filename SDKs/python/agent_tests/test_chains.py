@@ -1,6 +1,7 @@
 """LangChain's batches, caches, chunks and error handlers in a workflow."""
 
 import asyncio
+import functools
 import pickle
 from datetime import date
 
@@ -291,6 +292,10 @@ async def test_a_known_integration_must_end_its_stream_with_a_finish_reason():
 class Order(BaseModel):
     cents: int
 
+    @functools.cached_property
+    def dollars(self) -> float:
+        return self.cents / 100
+
 
 async def test_a_direct_call_cannot_change_its_argument():
     @tool
@@ -300,3 +305,21 @@ async def test_a_direct_call_cannot_change_its_argument():
 
     with pytest.raises(flotilla.RunFailed, match="return the new value"):
         await result_of(lambda _: discount.ainvoke({"order": Order(cents=100)}))
+
+
+async def test_a_direct_call_may_fill_the_cache_of_its_argument_or_return_it_changed():
+    @tool
+    def price(order: Order) -> float:
+        """Prices."""
+        return order.dollars
+
+    @tool
+    def discount(order: Order) -> Order:
+        """Discounts."""
+        order.cents -= 20
+        return order
+
+    async def ask(_):
+        return await price.ainvoke({"order": await discount.ainvoke({"order": Order(cents=100)})})
+
+    assert await result_of(ask) == 0.8

@@ -4,6 +4,7 @@ import collections
 import contextlib
 
 import pytest
+from langchain_core.messages import HumanMessage
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import Command, RetryPolicy, interrupt
 from pydantic import BaseModel, Field, SecretStr
@@ -283,6 +284,23 @@ async def test_a_resumed_node_tells_arguments_apart_by_what_their_json_hides(sec
         cards = iter([{"number": "1111"}, second])
         await run_twice(pay)
 
-    with pytest.raises(flotilla.RunFailed, match="runs again") if "holder" in second else contextlib.nullcontext():
+    is_same = second == {"number": "1111"}
+    with contextlib.nullcontext() if is_same else pytest.raises(flotilla.RunFailed, match="runs again"):
         await result_of(ask)
-    assert ledger == sorted({"1111", second["number"]})
+    assert ledger == ["1111"]
+
+
+async def test_the_generated_id_of_a_message_or_a_request_makes_no_other_call():
+    @tool
+    def summarize(messages: list[HumanMessage]) -> None:
+        """Summarizes."""
+        ledger.append(len(messages))
+
+    async def pay(state):
+        await summarize.ainvoke({"messages": [HumanMessage("hello")]})
+        await chat().bind(extra_headers={"X-Request": str(await flotilla.uuid())}).ainvoke("hello")
+        interrupt("Go on?")
+        await charge.ainvoke({"amount": 10})
+
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [1, 10]

@@ -51,6 +51,8 @@ __all__ = ["checkpointer", "model", "tool"]
 
 M = TypeVar("M", bound=BaseChatModel)
 
+#: These may differ for each request, and do not change its answer.
+_TRANSPORT = ("extra_headers", "default_headers", "timeout", "request_timeout", "user", "metadata")
 _ADDRESSES = ("openai_api_base", "anthropic_api_url", "azure_endpoint", "base_url")
 _INPUTS = ("human", "user", "tool")
 _NO_USAGE = {"input_tokens": 0, "output_tokens": 0, "total_tokens": 0}
@@ -166,7 +168,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         offered += [kwargs.get(name) for name in ("previous_response_id", "conversation")]
         offered += [[(call["name"], call["args"]) for call in getattr(each, "tool_calls", ())] for each in messages]
         detail = digest([self._get_ls_params(**kwargs).get("ls_model_name"), offered, *map(_content, messages)])
-        settings: list[object] = [self._get_ls_params(**kwargs), self._get_invocation_params(stop, **kwargs)]
+        given = self._get_invocation_params(stop, **kwargs).items()
+        settings: list[object] = [self._get_ls_params(**kwargs), {k: v for k, v in given if k not in _TRANSPORT}]
         settings += [getattr(self, name, None) for name in _ADDRESSES]
         settings += [list(schema.model_fields)] if is_typed else []
         recorded = await once(ensure_config(), "model", identity, start, detail=digest([detail, settings]))

@@ -334,6 +334,8 @@ def unchangeable(value: Any, name: str, remedy: str) -> tuple[Any, Callable[[], 
     def check() -> None:
         after = {} if own is value else encoded_members(members := public_members(own))
         for member in () if own is value else before | after:
+            if isinstance(getattr(type(own), str(member), None), functools.cached_property):
+                continue
             if before.get(member) != after.get(member) or exact[member] != exact_data(members[member]):
                 raise WrongState(f"a step has changed {member!r} of {name}, which a replay would lack; {remedy}")
 

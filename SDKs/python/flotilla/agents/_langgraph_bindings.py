@@ -99,14 +99,19 @@ def binding_of(tool: BaseTool) -> str:
     return digest(_Description().of(getattr(tool, "coroutine", None) or getattr(tool, "func", None) or tool))
 
 
-def hidden_in(arguments: object) -> tuple[list[object], str]:
-    """Returns what the JSON of arguments lacks: their secrets, and a binding for excluded fields and other objects."""
-    secrets, others = list[object](), list[object]()
+def hidden_in(arguments: object) -> str:
+    """Returns a binding for what the JSON of arguments lacks: secrets, excluded fields and other objects."""
+    others = list[object]()
     for _, part in walk(arguments):
         if hasattr(type(part), "get_secret_value"):
-            secrets.append(part.get_secret_value())
+            others.append(part.get_secret_value())
         elif isinstance(part, BaseModel):
-            others += [getattr(part, name, None) for name, field in type(part).model_fields.items() if field.exclude]
+            given = [
+                name
+                for name, field in type(part).model_fields.items()
+                if field.exclude and name in part.model_fields_set
+            ]
+            others += [getattr(part, name) for name in given]
         elif not isinstance(part, _SINGLE) and is_opaque(part):
             others.append(part)
-    return secrets, digest(_Description().of(others)) if others else ""
+    return digest(_Description().of(others)) if others else ""

@@ -2,6 +2,7 @@
 
 import dataclasses
 import functools
+import json
 import re
 from collections.abc import Callable
 from copy import deepcopy
@@ -40,6 +41,7 @@ from ._context import encoded_members, own_context, unchangeable
 from ._decisions import decisions
 from ._equal_requests import place_of
 from ._events import ApprovalAnswer, ToolCall, with_sorted_sets, without_iterators
+from ._langgraph_arguments import ArgumentCopies
 from ._langgraph_bindings import binding_of, hidden_in
 from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
@@ -59,6 +61,7 @@ from ._writers import access_of, tool_finders
 #: Names the settings that an operator may rotate before a retry.
 _SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
+_MESSAGE_ID = re.compile(r'"id": "lc_[0-9a-f-]+"')
 _MCP = ("langchain.mcp", "langchain_mcp_adapters")
 _CHECKPOINTER = "__pregel_checkpointer"
 
@@ -186,12 +189,14 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         call = ToolCall(kwargs.get("tool_call_id") or "", self.name, shown)
         node = node_of(config)
         injected = _injected(tool_input, call)
+        # A node that runs again draws other IDs for its messages.
+        visible = digest([call.call_id, call.name, _MESSAGE_ID.sub("", json.dumps(shown, sort_keys=True))])
         is_remembered = run_of(node) is not None
-        masked, binding = hidden_in(_given(self, tool_input)) if is_remembered and not call.call_id else ([], "")
+        binding = hidden_in(_given(self, tool_input)) if is_remembered and not call.call_id else ""
         binding += binding_of(inner) if is_local and is_remembered else ""
         # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.
         identity = digest(
-            [call, injected, masked, None if is_local else id(inner), {} if call.call_id else _own_settings(config)]
+            [visible, injected, None if is_local else id(inner), {} if call.call_id else _own_settings(config)]
         )
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
 
@@ -240,7 +245,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                     run, (call.name, identity), source, _injected_in(tool_input, call), context, settings_of(config)
                 )
             versioned = f"{identity}:{inputs.version}" if inputs and inputs.version else identity
-            key, detail = (digest(call), versioned) if options.at_most_once else (versioned, "")
+            key, detail = (visible, versioned) if options.at_most_once else (versioned, "")
             if needs_approval and not options.at_most_once:
                 # The approval does not cover another call.
                 key, detail = identity, versioned
@@ -374,6 +379,8 @@ async def _call(
     async def invoke() -> Any:
         given, own, states, checks = input, own_context.get(), StateCopies(state), []
 
+        arguments = ArgumentCopies(call.name)
+
         def protected(value: object, name: str, remedy: str) -> Any:
             copy, check = unchangeable(value, name, remedy)
             checks.append(check)
@@ -395,10 +402,7 @@ async def _call(
                 return dataclasses.replace(item, config=settings, context=own, state=copy, stream_writer=discard)
             if name in states.copies:
                 return states.copies[name]
-            # An object without JSON is shared.
-            if (copy := copied(item, {})) is item or call.call_id:
-                return copy
-            return protected(copy, f"its argument '{name}'", "change a copy, or return the new value")
+            return copied(item, {}) if call.call_id else arguments.copy(name, item)
 
         if isinstance(input, dict):
             given = {name: argument(name, item) for name, item in input.items()}
@@ -411,6 +415,7 @@ async def _call(
                 ) from None
             raise
         edits = states.check(call.name, result)
+        arguments.check(result)
         for check in checks:
             check()
         return dump(result) | ({"edits": edits} if edits else {})
