@@ -31,7 +31,7 @@ async def lookup() -> str:
 class Unread(flotilla.Transcript[object]):
     """Looks empty, so that the turns before the samples are fast and only append."""
 
-    async def read(self) -> list[object]:
+    async def _read(self) -> list[object]:
         return []
 
 
