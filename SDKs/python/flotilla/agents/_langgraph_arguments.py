@@ -1,4 +1,4 @@
-"""Notices the changes that a tool makes to the arguments of a direct call. Its caller would see them in LangChain."""
+"""The arguments of a direct call of a tool."""
 
 import dataclasses
 from collections.abc import Callable
@@ -12,8 +12,16 @@ from ._aliases import copied
 from ._context import unchangeable
 
 
+def without_message_ids(plain: object) -> object:
+    """Drops the generated IDs of the messages in JSON, because a node that runs again draws other ones."""
+    if not isinstance(plain, dict):
+        return [*map(without_message_ids, plain)] if isinstance(plain, list) else plain
+    is_generated = {"content", "type"} <= plain.keys() and str(plain.get("id")).startswith("lc_")
+    return {key: without_message_ids(item) for key, item in plain.items() if not (is_generated and key == "id")}
+
+
 class ArgumentCopies:
-    """Those of one attempt."""
+    """Those of one attempt. Outside a workflow, the caller would see the tool's changes."""
 
     def __init__(self, tool: str) -> None:
         self._tool, self._checks = tool, list[tuple[object, Callable[[], None]]]()

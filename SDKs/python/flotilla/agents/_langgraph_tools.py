@@ -2,7 +2,6 @@
 
 import dataclasses
 import functools
-import json
 import re
 from collections.abc import Callable
 from copy import deepcopy
@@ -41,7 +40,7 @@ from ._context import encoded_members, own_context, unchangeable
 from ._decisions import decisions
 from ._equal_requests import place_of
 from ._events import ApprovalAnswer, ToolCall, with_sorted_sets, without_iterators
-from ._langgraph_arguments import ArgumentCopies
+from ._langgraph_arguments import ArgumentCopies, without_message_ids
 from ._langgraph_bindings import binding_of, hidden_in
 from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
@@ -61,7 +60,6 @@ from ._writers import access_of, tool_finders
 #: Names the settings that an operator may rotate before a retry.
 _SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
-_MESSAGE_ID = re.compile(r'"id": "lc_[0-9a-f-]+"')
 _MCP = ("langchain.mcp", "langchain_mcp_adapters")
 _CHECKPOINTER = "__pregel_checkpointer"
 
@@ -189,8 +187,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         call = ToolCall(kwargs.get("tool_call_id") or "", self.name, shown)
         node = node_of(config)
         injected = _injected(tool_input, call)
-        # A node that runs again draws other IDs for its messages.
-        visible = digest([call.call_id, call.name, _MESSAGE_ID.sub("", json.dumps(shown, sort_keys=True))])
+        visible = digest([call.call_id, call.name, without_message_ids(shown)])
         is_remembered = run_of(node) is not None
         binding = hidden_in(_given(self, tool_input)) if is_remembered and not call.call_id else ""
         binding += binding_of(inner) if is_local and is_remembered else ""
