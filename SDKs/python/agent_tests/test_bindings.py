@@ -79,7 +79,7 @@ def resumed(tool_for, first, second):
     async def ask(_):
         async def pay(state):
             results = [await tool_for(name).ainvoke({}) for name in next(runs)]
-            interrupt("Go on?")
+            interrupt("Continue?")
             return {"messages": [" ".join(results)]}
 
         runs = iter([first, second])
@@ -145,7 +145,7 @@ async def test_a_tool_may_capture_what_its_node_gets_or_builds(is_retry):
         await tool(credit, at_most_once=is_retry).ainvoke({})
         if is_retry and runtime.execution_info.node_attempt == 1:
             raise ConnectionError
-        interrupt("Go on?")
+        interrupt("Continue?")
 
     async def ask(_):
         await graph.ainvoke({"messages": ["hello"]}, THREAD)

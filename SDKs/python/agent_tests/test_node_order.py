@@ -60,7 +60,7 @@ async def test_a_later_equal_call_is_not_taken_for_a_finished_one(amounts, inter
         async def pay(state):
             while todo:
                 if interrupts and len(todo) == len(amounts) - 1:
-                    interrupt("Go on?")
+                    interrupt("Continue?")
                 await (charge if interrupts else kept).ainvoke({"amount": todo[0]})
                 todo.pop(0)
 
@@ -76,7 +76,7 @@ async def test_a_call_with_new_arguments_may_precede_a_finished_one_again():
         async def pay(state):
             await charge.ainvoke({"amount": next(stamps)})
             await charge.ainvoke({"amount": 10})
-            interrupt("Go on?")
+            interrupt("Continue?")
             await charge.ainvoke({"amount": 10})
 
         stamps = iter([2, 4])
@@ -90,11 +90,11 @@ async def test_a_call_in_a_chain_cannot_follow_the_interrupt_that_it_has_precede
     async def ask(_):
         async def pay(state):
             if not todo:
-                interrupt("Go on?")
+                interrupt("Continue?")
             await charge.with_retry().ainvoke({"amount": 10})
             if todo:
                 todo.pop()
-                interrupt("Go on?")
+                interrupt("Continue?")
 
         todo = [10]
         await run_twice(pay)
@@ -172,7 +172,7 @@ async def test_a_retry_asks_the_model_again_after_a_direct_call_has_rejected_its
 async def test_a_retry_keeps_the_calls_before_an_answered_interrupt():
     async def pay(state):
         await charge.ainvoke({"amount": 10})
-        interrupt("Go on?")
+        interrupt("Continue?")
         await charge.ainvoke({"amount": 21})
 
     await result_of(lambda _: run_twice(pay))
@@ -184,7 +184,7 @@ async def test_a_resumed_node_makes_another_request_with_other_settings(setting,
     async def ask(_):
         async def pay(state):
             await chat().bind(**{setting: next(values)}).ainvoke("hello")
-            interrupt("Go on?")
+            interrupt("Continue?")
 
         values = iter([0, 1])
         await run_twice(pay)
@@ -255,7 +255,7 @@ async def test_a_failure_before_the_first_call_of_a_resumed_node_repeats_nothing
             if next(runs) == 2:
                 raise ConnectionError
             await charge.ainvoke({"amount": 10})
-            interrupt("Go on?")
+            interrupt("Continue?")
 
         runs = iter([1, 2, 3])
         await run_twice(pay)
@@ -279,7 +279,7 @@ async def test_a_resumed_node_tells_arguments_apart_by_what_their_json_hides(sec
     async def ask(_):
         async def pay(state):
             await debit.ainvoke({"card": Card(**next(cards))})
-            interrupt("Go on?")
+            interrupt("Continue?")
 
         cards = iter([{"number": "1111"}, second])
         await run_twice(pay)
@@ -299,7 +299,7 @@ async def test_the_generated_id_of_a_message_or_a_request_makes_no_other_call():
     async def pay(state):
         await summarize.ainvoke({"messages": [HumanMessage("hello")]})
         await chat().bind(extra_headers={"X-Request": str(await flotilla.uuid())}).ainvoke("hello")
-        interrupt("Go on?")
+        interrupt("Continue?")
         await charge.ainvoke({"amount": 10})
 
     await result_of(lambda _: run_twice(pay))
