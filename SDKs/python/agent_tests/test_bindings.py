@@ -2,6 +2,7 @@
 
 import collections
 import dataclasses
+import functools
 
 import pytest
 from langchain.agents import create_agent
@@ -16,6 +17,7 @@ from test_langgraph import THREAD, chat
 
 pytestmark = pytest.mark.flotilla
 ledger = collections.UserList()
+kept = functools.partial(tool, at_most_once=True)
 
 
 def credited(name):
@@ -56,7 +58,7 @@ def closure(read):
         """Credits."""
         return credited(read())
 
-    return tool(credit)
+    return kept(credit)
 
 
 def with_object(name):
@@ -64,13 +66,13 @@ def with_object(name):
     return closure(lambda: customer.name)
 
 
-DECLARED = {name: tool(Credit(customer=name)) for name in ("ann", "bob", "cy")}
+DECLARED = {name: kept(Credit(customer=name)) for name in ("ann", "bob", "cy")}
 TOOLS = {
     "text": lambda name: closure(lambda: name),
     "object": with_object,
-    "client": lambda name: tool(Client(name).credit),
-    "method": lambda name: tool(Account(name).credit),
-    "field": lambda name: tool(Credit(customer=name)),
+    "client": lambda name: kept(Client(name).credit),
+    "method": lambda name: kept(Account(name).credit),
+    "field": lambda name: kept(Credit(customer=name)),
     "module": DECLARED.get,
 }
 
@@ -97,15 +99,17 @@ async def test_each_customer_gets_its_own_result_and_no_call_repeats(kind):
     assert ledger == ["ann", "bob", "cy"]
 
 
-@pytest.mark.parametrize("kind", sorted(TOOLS.keys() - {"module"}))
+@pytest.mark.parametrize("kind", TOOLS)
 async def test_a_tool_with_another_binding_cannot_take_the_place_of_a_call(kind):
     with pytest.raises(flotilla.RunFailed, match="pass a customer as an argument"):
         await result_of(resumed(TOOLS[kind], ["ann"], ["bob"]))
     assert ledger == ["ann"]
 
 
-async def test_another_tool_of_a_module_is_called_although_it_has_the_same_name():
-    assert await result_of(resumed(DECLARED.get, ["ann"], ["bob"])) == "bob"
+@pytest.mark.parametrize("is_inline", [False, True])
+async def test_another_tool_of_a_module_is_called_although_it_has_the_same_name(is_inline):
+    tools = {name: tool(Credit(customer=name), inline=is_inline) for name in ("ann", "bob")}
+    assert await result_of(resumed(tools.get, ["ann"], ["bob"])) == "bob"
 
 
 async def test_an_inline_tool_may_assign_a_variable_of_the_workflow():
@@ -126,7 +130,7 @@ async def test_an_inline_tool_may_assign_a_variable_of_the_workflow():
 async def test_a_change_inside_a_captured_object_makes_no_other_call():
     def tool_for(_):
         account.calls += 1
-        return tool(account.credit)
+        return kept(account.credit)
 
     account = Account("ann")
     assert await result_of(resumed(tool_for, ["ann"], ["ann"])) == "ann"
@@ -142,7 +146,7 @@ async def test_a_tool_may_capture_what_its_node_gets_or_builds(is_retry):
             """Credits."""
             return credited(bool(state["messages"] and config and runtime and helper))
 
-        await tool(credit, at_most_once=is_retry).ainvoke({})
+        await kept(credit).ainvoke({})
         if is_retry and runtime.execution_info.node_attempt == 1:
             raise ConnectionError
         interrupt("Continue?")

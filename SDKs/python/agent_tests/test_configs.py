@@ -37,7 +37,7 @@ async def test_a_resumed_node_charges_the_user_of_each_config_once(is_in_chain):
 
 
 async def test_a_call_with_another_config_does_not_get_the_remembered_result():
-    @tool
+    @tool(inline=True)
     async def greet(config: RunnableConfig) -> str:
         """Greets."""
         return config["configurable"]["user"]

@@ -174,10 +174,10 @@ async def test_what_a_replay_would_repeat_is_refused(server: ModelServer) -> Non
 
 
 @pytest.fixture
-def pay() -> Any:
+def pay(request) -> Any:
     payments = []
 
-    @tool
+    @tool(at_most_once=hasattr(request, "param"))
     async def pay(order: str) -> str:
         """Pays."""
         payments.append(order)
@@ -204,6 +204,7 @@ async def result_of_node(body: Any) -> Any:
     return await result_of(ask)
 
 
+@pytest.mark.parametrize("pay", ["at most once"], indirect=True)
 async def test_a_resumed_node_makes_each_direct_call_once(pay: Any) -> None:
     @tool(inline=True)
     async def checked(order: str) -> str:
@@ -232,6 +233,7 @@ async def test_a_resumed_node_asks_again_with_another_system_prompt(server: Mode
     assert [each["messages"][0]["content"] for each in server.requests] == ["French", "German"]
 
 
+@pytest.mark.parametrize("pay", ["at most once"], indirect=True)
 async def test_the_branches_of_a_resumed_node_keep_their_results_of_equal_calls(pay: Any, server: ModelServer) -> None:
     @tool(inline=True)
     async def wait(seconds: float) -> None:

@@ -5,6 +5,7 @@ import contextlib
 
 import pytest
 from langchain_core.messages import HumanMessage
+from langgraph.func import task
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import Command, RetryPolicy, interrupt
 from pydantic import BaseModel, Field, SecretStr
@@ -61,23 +62,23 @@ async def test_a_later_equal_call_is_not_taken_for_a_finished_one(amounts, inter
             while todo:
                 if interrupts and len(todo) == len(amounts) - 1:
                     interrupt("Continue?")
-                await (charge if interrupts else kept).ainvoke({"amount": todo[0]})
+                await kept.ainvoke({"amount": todo[0]})
                 todo.pop(0)
 
         todo = list(amounts)
         await run_twice(pay)
 
-    with pytest.raises(flotilla.RunFailed, match=r"may be another call of tool '(charge|kept)'"):
+    with pytest.raises(flotilla.RunFailed, match="may be another call of tool 'kept'"):
         await result_of(ask)
 
 
 async def test_a_call_with_new_arguments_may_precede_a_finished_one_again():
     async def ask(_):
         async def pay(state):
-            await charge.ainvoke({"amount": next(stamps)})
-            await charge.ainvoke({"amount": 10})
+            await kept.ainvoke({"amount": next(stamps)})
+            await kept.ainvoke({"amount": 10})
             interrupt("Continue?")
-            await charge.ainvoke({"amount": 10})
+            await kept.ainvoke({"amount": 10})
 
         stamps = iter([2, 4])
         await run_twice(pay)
@@ -91,7 +92,7 @@ async def test_a_call_in_a_chain_cannot_follow_the_interrupt_that_it_has_precede
         async def pay(state):
             if not todo:
                 interrupt("Continue?")
-            await charge.with_retry().ainvoke({"amount": 10})
+            await kept.with_retry().ainvoke({"amount": 10})
             if todo:
                 todo.pop()
                 interrupt("Continue?")
@@ -171,9 +172,9 @@ async def test_a_retry_asks_the_model_again_after_a_direct_call_has_rejected_its
 
 async def test_a_retry_keeps_the_calls_before_an_answered_interrupt():
     async def pay(state):
-        await charge.ainvoke({"amount": 10})
+        await kept.ainvoke({"amount": 10})
         interrupt("Continue?")
-        await charge.ainvoke({"amount": 21})
+        await kept.ainvoke({"amount": 21})
 
     await result_of(lambda _: run_twice(pay))
     assert ledger == [10, 21, 21]
@@ -209,7 +210,7 @@ async def test_a_retry_continues_a_list_of_equal_direct_calls():
 
 async def test_a_failed_direct_call_repeats_after_an_interrupt():
     async def pay(state):
-        await charge.ainvoke({"amount": 10})
+        await kept.ainvoke({"amount": 10})
         try:
             await charge.ainvoke({"amount": 21})
         except ConnectionError:
@@ -234,19 +235,25 @@ async def test_the_log_names_a_kept_call_that_its_node_may_have_undone(caplog):
     caplog.clear()
 
 
-async def test_a_retry_keeps_the_direct_call_that_a_kept_one_depends_on():
+async def test_a_retry_refuses_an_at_most_once_call_with_the_new_result_of_a_direct_one():
     @tool
     def quote() -> int:
         """Quotes."""
         return next(prices)
 
+    @tool(at_most_once=True)
+    def debit(amount: int) -> None:
+        """Debits."""
+        ledger.append(amount)
+
     async def pay(state):
-        await kept.ainvoke({"amount": await quote.ainvoke({})})
+        await debit.ainvoke({"amount": await quote.ainvoke({})})
         await charge.ainvoke({"amount": 21})
 
     prices = iter([10, 12])
-    await result_of(lambda _: run_twice(pay))
-    assert ledger == [10, 21, 21]
+    with pytest.raises(flotilla.RunFailed, match="without its earlier call of at-most-once tool 'debit'"):
+        await result_of(lambda _: run_twice(pay))
+    assert ledger == [10, 21]
 
 
 async def test_a_failure_before_the_first_call_of_a_resumed_node_repeats_nothing():
@@ -254,7 +261,7 @@ async def test_a_failure_before_the_first_call_of_a_resumed_node_repeats_nothing
         async def pay(state):
             if next(runs) == 2:
                 raise ConnectionError
-            await charge.ainvoke({"amount": 10})
+            await kept.ainvoke({"amount": 10})
             interrupt("Continue?")
 
         runs = iter([1, 2, 3])
@@ -271,7 +278,7 @@ class Card(BaseModel):
 
 @pytest.mark.parametrize("second", [{"number": "2222"}, {"number": "1111"}, {"number": "1111", "holder": "bob"}])
 async def test_a_resumed_node_tells_arguments_apart_by_what_their_json_hides(second):
-    @tool
+    @tool(at_most_once=True)
     def debit(card: Card) -> None:
         """Debits."""
         ledger.append(card.number.get_secret_value())
@@ -291,7 +298,7 @@ async def test_a_resumed_node_tells_arguments_apart_by_what_their_json_hides(sec
 
 
 async def test_the_generated_id_of_a_message_or_a_request_makes_no_other_call():
-    @tool
+    @tool(at_most_once=True)
     def summarize(messages: list[HumanMessage]) -> None:
         """Summarizes."""
         ledger.append(len(messages))
@@ -304,3 +311,54 @@ async def test_the_generated_id_of_a_message_or_a_request_makes_no_other_call():
 
     await result_of(lambda _: run_twice(pay))
     assert ledger == [1, 10]
+
+
+async def test_a_resumed_node_reads_again_through_an_ordinary_tool_and_the_log_says_so(caplog):
+    @tool
+    def balance() -> int:
+        """Reads."""
+        return next(balances)
+
+    async def pay(state):
+        amount = await balance.ainvoke({})
+        interrupt("Continue?")
+        await charge.ainvoke({"amount": amount})
+
+    balances = iter([100, 40])
+    _encoding.warn.cache_clear()
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [40]
+    assert "calls tool 'balance' again" in caplog.text
+    caplog.clear()
+
+
+async def test_a_task_keeps_an_ordinary_call_from_repeating_after_an_interrupt():
+    @task
+    async def deposit():
+        await charge.ainvoke({"amount": 10})
+
+    async def pay(state):
+        await deposit()
+        interrupt("Continue?")
+        await charge.ainvoke({"amount": 20})
+
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [10, 20]
+
+
+async def test_a_resumed_node_continues_a_list_of_equal_ordinary_calls(caplog):
+    async def ask(_):
+        async def pay(state):
+            while todo:
+                if len(todo) == 2:
+                    interrupt("Continue?")
+                await charge.ainvoke({"amount": todo.pop(0)})
+
+        todo = [10, 500, 10]
+        await run_twice(pay)
+
+    _encoding.warn.cache_clear()
+    await result_of(ask)
+    assert ledger == [10, 500, 10]
+    assert "calls tool 'charge' again" in caplog.text
+    caplog.clear()

@@ -56,7 +56,7 @@ async def test_a_nested_agent_pays_once_whatever_its_checkpointer(saver):
 
 
 async def test_another_injected_argument_or_model_makes_another_call():
-    @tool
+    @tool(inline=True)
     async def notify(user: Annotated[str, InjectedToolArg]) -> str:
         """Notifies."""
         return user
