@@ -21,7 +21,7 @@ if __name__ == "__main__":
     for request in map(json.loads, sys.stdin):
         if request["method"] == "tools/call" and "exit" in sys.argv:
             break
-        if "id" in request:
+        if "id" in request and not (request["method"] == "tools/call" and "silent" in sys.argv):
             if request["method"] == "ping" and "forgetful" in sys.argv and calls:
                 break
             if request["method"] == "tools/call" and "counting" in sys.argv:
@@ -34,4 +34,6 @@ if __name__ == "__main__":
             reply = {"result": result} if result else {"error": {"code": -32601, "message": "Method not found"}}
             if request["method"] == "tools/call" and "gateway" in sys.argv and (calls := calls + 1) < 3:
                 reply = {"error": {"code": -32603, "message": "Server returned an error response"}}
+            if request["method"] == "tools/call" and "empty" in sys.argv:
+                reply = {"error": {"code": 404, "message": "Sold out"}}
             print(json.dumps({"jsonrpc": "2.0", "id": request["id"]} | reply), flush=True)

@@ -7,6 +7,7 @@ import re
 import sys
 
 import pytest
+from fastmcp import Client
 from fastmcp.client.transports import StdioTransport
 from mcp.server.mcpserver import Context, MCPServer
 from pydantic_ai import Tool
@@ -158,3 +159,26 @@ async def test_a_renamed_tool_of_a_dynamic_toolset_is_at_most_once_too():
     durability = Durability(tools={"refund": ToolOptions(at_most_once=True)})
     with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
         await result_of(output(shop(durability, toolsets=[DynamicToolset(build, id="own")])), "refund")
+
+
+def configured_shop(mode, **settings):
+    entry = {"command": sys.executable, "args": [mcp_shop.__file__, mode], "keep_alive": False} | settings
+    return output(shop(toolsets=[MCPToolset(Client({"mcpServers": {"shop": entry}}), id="mcp")]))
+
+
+async def test_the_only_server_of_a_config_keeps_its_session():
+    assert await counts_in(await result_of(configured_shop("counting"), "stock; stock")) == [1, 2]
+
+
+async def test_the_only_server_of_a_config_keeps_its_timeout():
+    async with asyncio.timeout(20):
+        assert "timed out" in await result_of(configured_shop("silent", timeout=1500), "stock")
+
+
+async def test_the_log_names_a_session_that_outlasts_its_node(monkeypatch, caplog):
+    monkeypatch.setattr("flotilla._host._CLOSERS_SECONDS", 0)
+    async with flotilla.Node([], memory=True) as node:
+        node._host.closers[closer := asyncio.create_task(asyncio.Event().wait())] = asyncio.Event()
+    closer.cancel()
+    assert "MCP session" in caplog.text
+    caplog.clear()

@@ -215,6 +215,12 @@ async def test_a_lost_at_most_once_mcp_server_ends_the_agent(server: ModelServer
     assert len(server.requests) == 1
 
 
+async def test_an_at_most_once_mcp_servers_own_error_code_does_not_end_the_agent() -> None:
+    async with MCPServerStdio({"command": sys.executable, "args": [mcp_shop.__file__, "empty"]}) as mcp:
+        agent = shop(mcp_servers=[mcp_server(mcp, at_most_once=True)])
+        assert await result_of(output(agent), "stock") == "Done: An error occurred while running the tool."
+
+
 async def test_each_mcp_server_gets_its_own_tool_list_in_a_replay() -> None:
     def declare(name: str) -> Any:
         async def list_tools() -> Any:

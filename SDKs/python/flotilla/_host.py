@@ -202,8 +202,8 @@ class Host(Connection):
         await super().stop()
         for end in self.closers.values():
             end.set()
-        if self.closers:
-            await asyncio.wait(self.closers, timeout=_CLOSERS_SECONDS)
+        if self.closers and (await asyncio.wait(self.closers, timeout=_CLOSERS_SECONDS))[1]:
+            log.warning("an MCP session has not closed within %g s, so its server may still run", _CLOSERS_SECONDS)
 
     def did_begin_stop(self) -> None:
         self.threads.decline_waiting()

@@ -411,3 +411,14 @@ def test_a_long_run_is_followed_until_the_viewer_reads_a_row(node: BlockingNode,
     page.sees("1 row", ".axis")
     page.click("echo #277")
     page.sees('"item 277"')
+
+
+def test_a_run_that_cannot_be_loaded_does_not_show_the_previous_one(node: BlockingNode, page: Browser) -> None:
+    for id in "before-outage", "during-outage":
+        node.start(runs.ticker, 1, id=id).result()
+    visit(page, "before-outage")
+    with responses(page, "() => { throw new TypeError('Failed to fetch'); }"):
+        page.evaluate("location.hash = '#/run/during-outage'")
+        page.sees("Not updated since")
+        page.wait("!document.querySelector('#content').innerText.includes('before-outage')")
+    page.sees("during-outage", "h1")

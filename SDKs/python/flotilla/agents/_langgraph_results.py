@@ -84,7 +84,10 @@ def _serialized(result: object) -> dict[str, Any]:
     except TypeError as error:
         raise Unencodable(f"the result of a tool cannot be recorded: {error}") from None
     if path := first_difference(result, back := _SERIALIZER.loads_typed((kind, data)), "result"):
-        raise Unencodable(f"LangGraph's serializer would change {path} of a tool; return plain JSON in its place")
+        raise Unencodable(
+            f"LangGraph's serializer would change {path} of a tool that returns a {class_name(result)}; "
+            "return plain JSON in its place"
+        )
     # A model may have been built without validation.
     misfits = {"misfits": found} if kind == "msgpack" and (found := sorted({*_misfits(data)})) else {}
     return {"format": kind, "data": base64.b64encode(data).decode()} | misfits | lost_set_fields(result, back)

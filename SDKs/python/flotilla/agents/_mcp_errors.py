@@ -1,4 +1,4 @@
-"""Tells a lost answer of an MCP server from the error of its tool. pydantic-ai and LangChain give both to the model."""
+"""Tells a lost answer of an MCP server from the error of its tool. The frameworks give both to the model."""
 
 from collections.abc import Iterator
 
@@ -30,9 +30,14 @@ def _leaves(problem: BaseException) -> Iterator[BaseException]:
         yield from _leaves(problem.__cause__)
 
 
+def lost_answer(problem: Exception) -> BaseException | None:
+    """Returns the part of an MCP call's error that leaves open whether the tool has run."""
+    return next((each for each in _leaves(problem) if not _is_answer(each)), None)
+
+
 def check_answered(problem: Exception, name: str, options: Options) -> None:
     """In a step: takes the error of an MCP call, and raises another one if the model must not get it."""
-    if (lost := next((each for each in _leaves(problem) if not _is_answer(each)), None)) is None:
+    if (lost := lost_answer(problem)) is None:
         return
     if options.at_most_once:
         raise ending_step(interrupted(name)) from problem

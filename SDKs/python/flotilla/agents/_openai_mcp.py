@@ -18,6 +18,7 @@ from ._calls import Options, call_tool, check_plain_call, record
 from ._connections import guard_connections
 from ._equal_requests import occasion
 from ._events import ToolCall
+from ._mcp_errors import lost_answer
 from ._replay import count, digest
 from ._retries import MODEL_RETRY, for_model, is_transient
 
@@ -84,8 +85,7 @@ def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool =
             try:
                 return to_jsonable_python(await call_plainly(tool_name, arguments, *args, **kwargs))
             except Exception as error:
-                # A tool's own error is a result. Only these codes prove that the tool has not started.
-                if at_most_once and getattr(error, "code", None) not in (types.INVALID_PARAMS, types.METHOD_NOT_FOUND):
+                if at_most_once and lost_answer(error) is not None:
                     raise interrupted(tool_name) from error
                 raise
 

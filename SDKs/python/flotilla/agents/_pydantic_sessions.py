@@ -44,7 +44,13 @@ def _private(toolset: Any) -> Any:
     vars(own).pop("_enter_lock", None)
     own.client, own._running_count, own._exit_stack = toolset.client.new(), 0, None
     if isinstance(given := _transport(own), StdioTransport):
-        own.client.transport = StdioTransport(given.command, given.args, given.env, given.cwd, False, given.log_file)
+        process = StdioTransport(given.command, given.args, given.env, given.cwd, False, given.log_file)
+        if own.client.transport is given:
+            own.client.transport = process
+        else:
+            # The config has the server's timeout.
+            own.client.transport = copy.copy(own.client.transport)
+            own.client.transport.transport, own.client.transport._transports = process, [process]
     return own
 
 

@@ -9,6 +9,8 @@ import { isCritical, problemList } from "./problems.js";
 const [content, notice, outage] = ["#content", "#notice", "#outage"].map((id) => document.querySelector(id));
 let current = new AbortController();
 let shown = null;
+/// The address of the content, without its query.
+let drawn = null;
 let failedSince = null;
 /// Where the same can be seen while this node does not answer.
 let others = null;
@@ -35,6 +37,7 @@ async function open(event) {
   current = new AbortController();
   const { signal } = current;
   const { page, ...params } = place();
+  const [address] = location.hash.split("?");
   const isOther = event?.type === "hashchange" && page !== shown;
   shown = page;
   show(outage);
@@ -57,6 +60,7 @@ async function open(event) {
       const update = () => show(content, h("div.page", { "data-key": page.path }, view.draw(data, params)));
       draw = view.around ? () => view.around(data, update) : update;
       draw();
+      drawn = address;
       if (isFirst && event?.type === "hashchange") scrollTo(0, 0);
       // So that it is read aloud, and the next key goes there.
       if (isFirst && isOther) content.focus({ preventScroll: true });
@@ -69,6 +73,8 @@ async function open(event) {
       if (isFirst && error.status >= 400 && error.status < 500) {
         return show(content, h("h1", null, "This cannot be shown"), h("p", null, error.message));
       }
+      // The buttons of another run would seem to belong to this one.
+      if (drawn !== address) show(content);
       say(error);
     }
     await pause(failedSince ? 1000 : rest, signal);
