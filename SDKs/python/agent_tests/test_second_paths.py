@@ -3,17 +3,19 @@
 import asyncio
 import collections
 import contextlib
+import dataclasses
 import sys
 import types
 
 import agents
+import openai
 import pytest
 from agents.mcp import MCPServerStdio
 from fastmcp import Client
 from fastmcp.client.transports import StdioTransport
 from langchain.agents import create_agent
 from langchain_openai import ChatOpenAI
-from pydantic_ai import Tool
+from pydantic_ai import CustomEvent, RunContext, Tool
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.toolsets import FunctionToolset
 
@@ -21,7 +23,8 @@ import flotilla
 import mcp_shop
 import test_langgraph as graphs
 import test_openai_agents as runners
-from flotilla import langgraph, openai_agents
+from flotilla import _encoding, langgraph, openai_agents
+from flotilla.agents._retries import check_finish
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import call_of
 from shops import refusal_of, result_of, started
@@ -29,6 +32,11 @@ from test_pydantic_ai import output, refund, shop
 
 pytestmark = pytest.mark.flotilla
 ONCE = {"refund": ToolOptions(at_most_once=True)}
+
+
+@dataclasses.dataclass(kw_only=True)
+class Finished(CustomEvent):
+    pass
 
 
 @pytest.mark.parametrize("name", ["pydantic-ai", "openai-agents", "langgraph"])
@@ -138,3 +146,75 @@ async def test_a_handler_with_a_token_takes_the_approvals_although_it_follows_du
         token, call = await asyncio.wait_for(run.checkpoint("asked"), 20)
         await run._session.resolve(token, {"approvals": {call: True}})
         assert await run.result(timeout=30) == "Done: refunded"
+
+
+@pytest.mark.parametrize("database", [None, "", ":memory:"])
+async def test_a_session_of_sqlalchemy_in_memory_is_refused(database):
+    async def ask(_):
+        engine = types.SimpleNamespace(url=types.SimpleNamespace(drivername="sqlite+aiosqlite", database=database))
+        openai_agents.session(lambda: types.SimpleNamespace(_engine=engine))
+
+    assert "in memory" in await refusal_of(ask)
+
+
+async def test_a_session_can_be_closed_and_names_the_way_to_its_other_methods(tmp_path):
+    async def ask(script):
+        memory = openai_agents.session(lambda: agents.SQLiteSession("ann", tmp_path / "chat.db"))
+        result = await openai_agents.run(runners.shop(), script, session=memory)
+        memory.close()
+        with pytest.raises(AttributeError, match="in a step"):
+            memory.store_run_usage(result)
+        return result.final_output
+
+    assert await result_of(ask, "hello") == "Done: "
+
+
+async def test_a_tool_with_an_output_type_returns_that_class():
+    @openai_agents.tool
+    @agents.function_tool(output_type=runners.Ticket)
+    def look():
+        return runners.Ticket(order="A1")
+
+    async def ask(script):
+        model = openai_agents.model(agents.OpenAIResponsesModel("mock", openai.AsyncOpenAI()))
+        agent = agents.Agent(
+            "shop", model=model, tools=[look], output_type=runners.Ticket, tool_use_behavior="stop_on_first_tool"
+        )
+        return (await openai_agents.run(agent, script)).final_output.order
+
+    assert await result_of(ask, "look") == "A1"
+
+
+@pytest.mark.parametrize("reason", ["ERROR", "TIMEOUT"])
+def test_the_failures_among_coheres_finish_reasons_are_retried(reason):
+    with pytest.raises(ConnectionError):
+        check_finish(reason)
+
+
+async def test_an_output_function_may_emit_events_in_a_replay_too():
+    async def note(ctx, event):
+        ctx.deps.append(1)
+
+    async def announcing(ctx: RunContext, order: str) -> str:
+        await ctx.emit(Finished())
+        return order
+
+    async def ask(script):
+        await agent.run(script, deps=(seen := []))
+        return seen
+
+    agent = shop(output_type=announcing)
+    agent.on_event(Finished)(note)
+    assert await result_of(ask, "final_result") == [1]
+
+
+async def test_the_log_names_a_failed_tool_that_loses_its_enqueued_message(caplog):
+    async def look(ctx: RunContext) -> str:
+        ctx.enqueue("hurry")
+        raise ConnectionError
+
+    _encoding.warn.cache_clear()
+    with pytest.raises(flotilla.RunFailed):
+        await result_of(output(shop(tools=[look])), "look")
+    assert "tool 'look' has raised an error, and loses" in caplog.text
+    caplog.clear()

@@ -43,6 +43,7 @@ from .agents._langgraph_nodes import once
 from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_answers, prepared
 from .agents._langgraph_tools import detach, durable_tool, extended
 from .agents._outputs import parsed
+from .agents._overrides import overrides_only_plain
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model
 from .errors import Unencodable
@@ -54,6 +55,8 @@ M = TypeVar("M", bound=BaseChatModel)
 #: These may differ for each request, and do not change its answer.
 _TRANSPORT = ("extra_headers", "default_headers", "timeout", "request_timeout", "user", "metadata")
 _ADDRESSES = ("openai_api_base", "anthropic_api_url", "azure_endpoint", "base_url")
+_PLAIN = {"_agenerate", "_generate", "_create_chat_result"}
+_STREAMED = {"_astream", "_stream", "_convert_chunk_to_generation_chunk"}
 _INPUTS = ("human", "user", "tool")
 _NO_USAGE = {"input_tokens": 0, "output_tokens": 0, "total_tokens": 0}
 
@@ -120,6 +123,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                 tokens = Tokens(write)
                 # langchain-openai warns about each structured answer that it streams, and joins streamed choices.
                 is_whole = "response_format" in kwargs or (kwargs.get("n") or getattr(self, "n", None) or 1) != 1
+                is_whole = is_whole or overrides_only_plain(self, _PLAIN, _STREAMED)
                 handlers: list[Any] = [tokens] if is_live and not is_whole else []
                 manager = AsyncCallbackManagerForLLMRun(run_id=uuid.uuid4(), handlers=handlers, inheritable_handlers=[])
                 chat = prepared(with_deferred_cache(self), tokens)

@@ -48,6 +48,7 @@ from .agents._openai_mcp import DURABLE, mcp_server
 from .agents._openai_sessions import DurableSession
 from .agents._openai_tools import USAGE, Invoker
 from .agents._outputs import parsed, with_defaults
+from .agents._overrides import overrides_only_plain
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model, is_server_failure, unfinished
 from .errors import FlotillaError
@@ -314,7 +315,7 @@ class _Model(Model):
         async def request() -> dict[str, Any]:
             _requires_finish.set(self._requires_finish)
             try:
-                response: Any = await (self._streamed if self._streams else self._inner.get_response)(*args, **kwargs)
+                response: Any = await (self._with_text if self._streams else self._inner.get_response)(*args, **kwargs)
             except agents.ModelBehaviorError as error:
                 # This class is otherwise not retried.
                 if "before receiving a finish_reason" in error.message:
@@ -345,6 +346,16 @@ class _Model(Model):
         # The client library does not validate either, and providers differ in details.
         output = responses.Response.construct(output=recorded["output"]).output
         return ModelResponse(**recorded | {"output": output, "usage": USAGE.validate_python(recorded["usage"])})
+
+    async def _with_text(self, *args: Any, **kwargs: Any) -> ModelResponse:
+        if not overrides_only_plain(self._inner, {"get_response"}, {"stream_response"}):
+            with contextlib.suppress(NotImplementedError):
+                return await self._streamed(*args, **kwargs)
+        response = await self._inner.get_response(*args, **kwargs)
+        async with text_writer() as write:
+            for each in response.output:
+                write(agents.ItemHelpers.extract_text(each) or "")
+        return response
 
     async def _streamed(self, *args: Any, **kwargs: Any) -> ModelResponse:
         last, items = None, []
@@ -444,6 +455,8 @@ def session(inner: agents.Session | Callable[[], agents.Session], /) -> agents.S
         opened = inner() if callable(inner) else inner
     stored = getattr(opened, "underlying_session", opened)
     is_in_memory = getattr(stored, "_is_memory_db", False) or getattr(stored, "db_path", None) == ":memory:"
+    if (url := getattr(getattr(stored, "_engine", None), "url", None)) and url.drivername.startswith("sqlite"):
+        is_in_memory = url.database in (None, "", ":memory:")
     if in_workflow() and is_in_memory and callable(inner):
         refuse("a replay would find this session empty, because it is in memory; give it a file, or use a Transcript")
     if hasattr(opened, "run_compaction"):

@@ -32,7 +32,16 @@ from ._logging import is_replaying
 from ._messages import awakeable
 from ._records import now, sleep
 from ._steps import Retry
-from .agents import MODEL_RETRY, _pydantic_backend, _pydantic_sessions, _pydantic_steps, _pydantic_toolsets, text_writer
+from .agents import (
+    MODEL_RETRY,
+    _pydantic_arguments,
+    _pydantic_backend,
+    _pydantic_models,
+    _pydantic_sessions,
+    _pydantic_steps,
+    _pydantic_toolsets,
+    text_writer,
+)
 from .agents._agent_runs import agent_run
 from .agents._approvals import approve
 from .agents._calls import Options, as_plain_call, check_plain_call, record, refuse
@@ -234,9 +243,6 @@ class Durability(durable.BaseDurabilityCapability[Any]):
                 ctx = dataclasses.replace(ctx, metadata=metadata, deps=deps)
         return super()._durable_run_context(ctx)
 
-    def _rolls_up_child_workflow_usage(self) -> bool:
-        return True
-
     # Waits
 
     def get_ordering(self) -> Any:
@@ -323,7 +329,9 @@ def _tool_options(ctx: RunContext[Any]) -> Mapping[str, Options]:
     return durability._tools if durability else {}
 
 
+_pydantic_arguments.install()
 _pydantic_backend.install(_tool_options)
+_pydantic_models.install()
 _pydantic_sessions.install()
 _pydantic_steps.install()
 _pydantic_toolsets.install()

@@ -7,7 +7,7 @@ import json
 import secrets
 from collections.abc import Awaitable, Callable, Collection
 from contextvars import ContextVar
-from typing import Any, NoReturn
+from typing import Any, NoReturn, Protocol
 
 from pydantic_core import to_json
 
@@ -52,6 +52,16 @@ _RECANCEL_SECONDS = 0.5
 _refusals: ContextVar[list[FlotillaError]] = ContextVar("flotilla.refusals")
 #: Whether a guardrail will check the running tool's result, which it sees only after the step.
 is_guarded = ContextVar("flotilla.is_guarded", default=False)
+
+
+class Usage(Protocol):
+    """What the delegates of a tool have used. It counts even if the tool fails."""
+
+    def dump(self) -> object:
+        """In the step: returns the JSON of all attempts in this process, or None."""
+
+    def add(self, recorded: Any) -> None:
+        """Adds that to the run's usage."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -262,7 +272,15 @@ async def request_model(
     return recorded["response"]
 
 
-async def _record(name: str, body: Body, options: Options, identity: object, changes: Changes, response: str) -> Any:
+async def _record(
+    name: str,
+    body: Body,
+    options: Options,
+    identity: object,
+    changes: Changes,
+    response: str,
+    usage: Usage | None = None,
+) -> Any:
     latest: Callable[[], dict[str, Any]] = lost
     execution = required("an agent")
 
@@ -294,14 +312,14 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
             if isinstance(problem, (*UNRECORDED, RunCancelled)):
                 warn_of_loss("has ended its agent")
                 raise
-            if not (changed := recorded()) and (
-                isinstance(problem, FlotillaError) or _error_classes.is_registered(problem)
-            ):
+            changed, used = recorded(), usage and usage.dump()
+            if not (changed or used) and (isinstance(problem, FlotillaError) or _error_classes.is_registered(problem)):
                 raise
-            raise CallFailed(problem, changed, response) from problem
+            raise CallFailed(problem, changed, response, used) from problem
         # A model or a tool may return any number, and the engine refuses some.
         outcome = {"json": json.dumps(result)} if has_large_number(result) else {"result": result}
         outcome |= {"response": response} if response else {}
+        outcome |= {"usage": used} if (used := usage and usage.dump()) else {}
         return outcome | ({"changes": changed} if (changed := recorded()) else {})
 
     retry = _seeing_originals(options.retry) if options.retry else None
@@ -314,6 +332,8 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
             if (changed := cause.changes) is None:
                 changed = await _call.options(name=f"context:{name}")(large_changes, identity)
             changes.apply(changed)
+            if usage and cause.usage:
+                usage.add(cause.usage)
             cause = restore(cause.raised)
             # A step's `TypeError` is no bug of workflow code.
             _failures.mark_reported(cause)
@@ -324,6 +344,8 @@ async def _record(name: str, body: Body, options: Options, identity: object, cha
         raise cause from failure
     await check_response(outcome.get("response"))
     changes.apply(outcome.get("changes", {}))
+    if usage and "usage" in outcome:
+        usage.add(outcome["usage"])
     return json.loads(outcome["json"]) if "json" in outcome else outcome["result"]
 
 
@@ -344,6 +366,7 @@ async def call_tool(
     closure: object = None,
     hidden: object = None,
     is_blocking: bool = False,
+    usage: Usage | None = None,
 ) -> Any:
     """Runs a tool between its two events, unless `show` is None. The exceptions in `waits` suspend it.
 
@@ -383,7 +406,7 @@ async def call_tool(
         changes = Changes(context)
         try:
             with noting():
-                return await _record(f"tool:{call.name}", attempt, options, identity, changes, origin.get())
+                return await _record(f"tool:{call.name}", attempt, options, identity, changes, origin.get(), usage)
         except Exception:
             if turn is not None and not required("a tool").is_over:
                 await turn.note_failure(changes)

@@ -31,7 +31,7 @@ _CHANGES_MAX = 16_000
 class CallFailed(Exception):
     """The recorded form of the exception that it is raised from."""
 
-    def __init__(self, problem: Exception, changes: dict[str, Any], response: str) -> None:
+    def __init__(self, problem: Exception, changes: dict[str, Any], response: str, usage: object = None) -> None:
         for size in _MEMBER_SIZES:
             super().__init__(_cut(f"{type(problem).__name__}: {problem}", size))
             self.raised, self.response = _describe(problem, size), response
@@ -39,6 +39,7 @@ class CallFailed(Exception):
                 break
         #: None stands for changes that are too large for a failure.
         self.changes = changes if len(json.dumps(changes)) <= _CHANGES_MAX else None
+        self.usage = usage
 
 
 def original(problem: BaseException) -> BaseException:

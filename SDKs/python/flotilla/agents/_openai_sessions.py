@@ -3,6 +3,7 @@
 import collections
 import copy
 import functools
+import inspect
 import itertools
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
@@ -11,6 +12,7 @@ import agents
 from agents.memory.session import _get_session_wrapper
 
 from .._execution import in_workflow
+from .._guard import allow_io
 from ..errors import WrongState
 from ._calls import Options, record, refuse
 from ._context import own_context
@@ -65,6 +67,18 @@ class DurableSession(agents.SessionABC):
     @session_id.setter
     def session_id(self, value: str) -> None:
         self._inner.session_id = value
+
+    def __getattr__(self, name: str) -> Any:
+        # The SDK looks for optional methods, which would do I/O in the workflow.
+        raise AttributeError(f"a durable session has no '{name}'; open the session in a step, and use it there")
+
+    def close(self) -> Any:
+        """Like the session's own method. In a workflow, an asynchronous one is a step."""
+        close: Any = getattr(self._inner, "close", lambda: None)
+        if inspect.iscoroutinefunction(close):
+            return self._call("close", None)
+        with allow_io():
+            return close()
 
     async def _plain(self, method: str, wrapper: _Wrapper, *args: object) -> Any:
         given = {"wrapper": wrapper} if _get_session_wrapper(self._inner, wrapper) is not None else {}

@@ -167,6 +167,25 @@ def _function_of(tool: FunctionTool) -> object:
     return getattr(tool, "__wrapped__", tool.on_invoke_tool)
 
 
+class _ToolUsage:
+    """The attempts of a call share a copy of the run's usage."""
+
+    def __init__(self, usage: Usage) -> None:
+        self._usage, self._copies = usage, list[Usage]()
+
+    def for_attempt(self) -> Usage:
+        self._copies = self._copies or [copy.deepcopy(self._usage) for _ in ("before", "after")]
+        return self._copies[1]
+
+    def dump(self) -> object:
+        if not self._copies or self._copies[0] == self._copies[1]:
+            return None
+        return USAGE.dump_python(_usage_delta(*self._copies), mode="json")
+
+    def add(self, recorded: Any) -> None:
+        self._usage.add(USAGE.validate_python(recorded))
+
+
 class Invoker(_FailureHandlingFunctionToolInvoker):
     """Puts the step inside the tool's error handler, so that a retry sees the errors that become text."""
 
@@ -238,12 +257,13 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                 return await call_tool(call, body, self._options, lambda result: (result, False), ctx.context)
 
         is_blocking = getattr(self._inner.on_invoke_tool, _SYNC_FUNCTION_TOOL_MARKER, False)
+        usage = _ToolUsage(ctx.usage)
 
         async def invoke() -> dict[str, Any]:
             if is_blocking:
                 mark_blocking()
-            own, before = copy.copy(ctx), copy.deepcopy(ctx.usage)
-            own.usage, own.context = copy.deepcopy(before), own_context.get()
+            own = copy.copy(ctx)
+            own.usage, own.context = usage.for_attempt(), own_context.get()
             # A policy for approvals has parsed these, and the attempts would share them.
             if (given := ctx._function_tool_arguments) is not None:
                 args, kwargs = copied((given.args, given.kwargs), {})
@@ -263,8 +283,6 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                     f"{name} of an agent has changed while its tool '{call.name}' ran, and a restart undoes that; "
                     "use is_enabled or instructions that read the context"
                 )
-            if own.usage != before:
-                outcome["usage"] = USAGE.dump_python(_usage_delta(before, own.usage), mode="json")
             return outcome
 
         outcome = await call_tool(
@@ -275,9 +293,8 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             ctx.context,
             closure=self._closure,
             is_blocking=is_blocking,
+            usage=usage,
         )
-        if "usage" in outcome:
-            ctx.usage.add(USAGE.validate_python(outcome["usage"]))
         if "hasTimedOut" in outcome:
             raise _TimedOut
         try:
@@ -288,7 +305,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
 
     @functools.cached_property
     def _result(self) -> TypeAdapter[Any]:
-        return TypeAdapter(typing.get_type_hints(self._inner.__wrapped__)["return"])
+        return self._inner._output_type_adapter or TypeAdapter(typing.get_type_hints(self._inner.__wrapped__)["return"])
 
     def _load(self, outcome: dict[str, Any]) -> Any:
         if "isStructured" in outcome:
@@ -304,22 +321,29 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             is_structured = agents.ItemHelpers._convert_tool_output_as_structured(result) is not None
             if is_structured and _is_same(back := _STRUCTURED.validate_python(plain), result):
                 return {"output": plain, "isStructured": True} | lost_set_fields(result, back)
-            if repr(plain) == repr(result) or is_structured or self._inner.output_json_schema:
+            if repr(plain) == repr(result) or is_structured:
                 return {"output": plain}
-            if _is_same(back := self._result.validate_python(plain), result):
-                return {"output": plain, "isTyped": True} | lost_set_fields(result, back)
+            with contextlib.suppress(Exception):
+                if _is_same(back := self._result.validate_python(plain), result):
+                    return {"output": plain, "isTyped": True} | lost_set_fields(result, back)
+            if self._inner.output_json_schema:
+                self._warn_guardrails(result, "JSON")
+                return {"output": plain}
         text = str(result)
         with contextlib.suppress(Exception):
             if len(text) <= _TEXT_WITH_CLASSES_MAX and _is_same(
                 back := from_classes(plain := with_classes(result)), result
             ):
                 return {"output": text, "withClasses": plain} | lost_set_fields(result, back)
+        self._warn_guardrails(result, "text")
+        return {"output": text}
+
+    def _warn_guardrails(self, result: object, form: str) -> None:
         if is_guarded.get():
             warn(
-                f"the output guardrails of tool '{self._inner.name}' get its {type(result).__name__} as text, because "
-                "it does not come back equal from JSON; annotate the result, and use lists in place of sets"
+                f"the output guardrails of tool '{self._inner.name}' get its {type(result).__name__} as {form}, "
+                "because it does not come back equal from JSON; annotate the result, and use lists in place of sets"
             )
-        return {"output": text}
 
 
 def _tools_of(first: object, gets_context: bool) -> list[object]:

@@ -40,10 +40,11 @@ from ._equal_requests import occasion
 from ._events import ToolCall
 from ._left_threads import await_threads
 from ._outputs import argument_defaults, restored
+from ._pydantic_arguments import raw_call
 from ._pydantic_mcp import note_tool
 from ._pydantic_results import returned, typed, with_base64, with_type
 from ._pydantic_sessions import current_sessions, relisted
-from ._pydantic_steps import counting, detached, is_def, tool_usage
+from ._pydantic_steps import ToolUsage, detached, is_def, tool_usage, warn_of_enqueued
 from ._pydantic_toolsets import inner_name, listed, noting_tools
 from ._replay import digest
 from ._writers import access_of, tool_finders
@@ -157,6 +158,9 @@ async def _call_inline(
             if options.at_most_once and is_in_agent_step() and _UNANSWERED.fullmatch(problem.message):
                 raise ending_step(interrupted(name)) from problem
             raise
+        except Exception as problem:
+            warn_of_enqueued(name, problem)
+            raise
         returned.get([]).append(result)
         if tool_usage.get() is not None and names != set(self.tools):
             warn(
@@ -206,7 +210,7 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             name = cache_key[0]
             if name not in self.tools and (inner := inner_name(operation_id, name)) not in self.static_names:
                 config = config if (own := self.tools.get(inner, config)).inline else own
-            outcome = await self._call_tool(name, cache_key[2], body, config, operation_id.toolset_kind)
+            outcome = await self._call_tool(name, cache_key[1], cache_key[2], body, config, operation_id.toolset_kind)
             if (sessions := current_sessions.get()) is not None:
                 sessions.used.add(operation_id.toolset_id)
             if outcome.pop(_RELISTS, False):
@@ -243,13 +247,14 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             self.unchecked.clear()
 
     async def _call_tool(
-        self, name: str, ctx: RunContext[Any], body: Body, options: Options, kind: str
+        self, name: str, arguments: object, ctx: RunContext[Any], body: Body, options: Options, kind: str
     ) -> dict[str, Any]:
         async def counted() -> Any:
             returned.set([])
             note_tool(name, options, kind)
             relisted.set(changed := list[object]())
-            outcome = await counting(ctx, body)
+            raw_call.set((name, arguments) if kind == "dynamic" else None)
+            outcome = await usage.counting(body)
             if outcome["kind"] == "model_retry" and _UNANSWERED.fullmatch(outcome["message"]):
                 if options.at_most_once:
                     raise interrupted(name)
@@ -257,13 +262,14 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             outcome = with_type(None if kind == "dynamic" else function, outcome)
             return outcome | ({_RELISTS: True} if changed else {})
 
+        usage = ToolUsage(ctx)
         call = await _admitted(name, ctx, "step", access_of(function := self.functions.get(name), ctx.deps))
         if call.name != name and not self.tools.get(call.name, options).inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
             options = self.tools.get(call.name, options).around(function)
         closure, options = function if self.is_local else None, _as_visible(options, call.name, ctx)
         outcome = await call_tool(
-            call, counted, options, _shown, ctx.deps, closure=closure, is_blocking=is_def(function)
+            call, counted, options, _shown, ctx.deps, closure=closure, is_blocking=is_def(function), usage=usage
         )
         return typed(name, function, outcome)
 

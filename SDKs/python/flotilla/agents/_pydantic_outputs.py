@@ -9,7 +9,8 @@ from typing import Any
 
 from pydantic_ai import ModelRetry, RunContext, _output
 from pydantic_ai import durable_exec as durable
-from pydantic_ai.usage import RunUsage
+from pydantic_ai._enqueue import UnitSideEffects, recording_unit_side_effects
+from pydantic_ai.durable_exec._toolset import apply_unit_side_effects
 
 from .._decoding import convert, decoder, parse
 from .._encoding import encode
@@ -20,7 +21,7 @@ from ._aliases import copied, first_difference
 from ._approvals import denial
 from ._calls import Options, call_tool, check_plain_call, refuse
 from ._events import ToolCall
-from ._pydantic_steps import counting, is_def
+from ._pydantic_steps import ToolUsage, is_def
 from ._replay import digest
 from ._set_fields import lost_set_fields, with_set_fields
 from ._untyped import from_classes, with_classes
@@ -100,22 +101,31 @@ async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunCo
 
     async def body() -> dict[str, Any]:
         processing.set(None)
-        try:
-            return _recorded(function, await call(current.for_step(ctx)))
-        except ModelRetry as retry:
-            return {"retry": retry.message}
+        with recording_unit_side_effects() as effects:
+            try:
+                outcome = _recorded(function, await call(current.for_step(ctx)))
+            except ModelRetry as retry:
+                outcome = {"retry": retry.message}
+        return outcome | ({"effects": durable.JSON_CODEC.dump(UnitSideEffects, effects)} if effects else {})
 
     # An agent that starts over has the same prompt, but another response.
     run = current_agent()
     started = ToolCall(
         digest([call_id, run and run.response_id]), name, digest([ctx.agent and ctx.agent.name, ctx.prompt])
     )
-    closure = function if current.is_local else None
+    closure, usage = function if current.is_local else None, ToolUsage(ctx)
     outcome = await call_tool(
-        started, lambda: counting(ctx, body), options, None, ctx.deps, closure=closure, is_blocking=is_def(function)
+        started,
+        lambda: usage.counting(body),
+        options,
+        None,
+        ctx.deps,
+        closure=closure,
+        is_blocking=is_def(function),
+        usage=usage,
     )
-    if "usage_delta" in outcome:
-        ctx.usage.incr(durable.JSON_CODEC.load(RunUsage, outcome["usage_delta"]))
+    if "effects" in outcome:
+        await apply_unit_side_effects(ctx, durable.JSON_CODEC.load(UnitSideEffects, outcome["effects"]), run_here=set())
     if "retry" in outcome:
         raise ModelRetry(outcome["retry"])
     try:

@@ -10,11 +10,14 @@ from typing import Any
 
 import anyio
 from anyio.to_thread import run_sync
-from pydantic_ai import RunContext, _enqueue, _utils
+from pydantic import ValidationError
+from pydantic_ai import ApprovalRequired, CallDeferred, RunContext, ToolFailed, _enqueue, _utils
 from pydantic_ai import durable_exec as durable
 from pydantic_ai.messages import ModelMessage, ModelResponse
 from pydantic_ai.usage import RunUsage, UsageLimits
 
+from .._encoding import warn
+from .._nested_keys import nested_call
 from ..errors import WrongState
 from ._aliases import copied, first_difference
 from ._calls import Body
@@ -25,6 +28,7 @@ from ._tool_threads import has_slot
 tool_usage: ContextVar[RunUsage | None] = ContextVar("flotilla.usage", default=None)
 #: The providers whose streams pydantic-ai takes as complete without a finish reason.
 _UNCHECKED = ("bedrock", "cohere", "groq", "huggingface")
+_RECORDED = (ApprovalRequired, CallDeferred, ToolFailed, ValidationError)
 #: Refuse what the running step has changed in its `RunContext`.
 step_checks: ContextVar[list[Callable[[], None]]] = ContextVar("flotilla.checks")
 
@@ -91,22 +95,38 @@ _groups: dict[int, _Group] = {}
 _count: ContextVar[_Count | None] = ContextVar("flotilla.count", default=None)
 
 
-async def counting(ctx: RunContext[Any], body: Body) -> Any:
-    """Runs a tool's step, and adds the usage of its delegates to its outcome."""
-    group = _groups.setdefault(id(ctx.usage), _Group(copy.deepcopy(ctx.usage)))
-    group.counts.append(count := _Count(group, ctx.usage))
-    group.running += 1
-    _count.set(count)
-    tool_usage.set(count.total)
-    try:
-        outcome = await detached(body)
-    finally:
-        group.running -= 1
-        if not group.running:
-            del _groups[id(ctx.usage)]
-    if count.total == count.others:
-        return outcome
-    return outcome | {"usage_delta": durable.JSON_CODEC.dump(RunUsage, count.total - count.others)}
+class ToolUsage:
+    """Counts the usage of one call's delegates."""
+
+    def __init__(self, ctx: RunContext[Any]) -> None:
+        self._usage = ctx.usage
+        self._latest: _Count | None = None
+
+    async def counting(self, body: Body) -> Any:
+        """Runs an attempt of the tool's step."""
+        group = _groups.setdefault(id(self._usage), _Group(copy.deepcopy(self._usage)))
+        count = _Count(group, self._usage)
+        if (earlier := self._latest) is not None:
+            count.total.incr(earlier.total - earlier.others)
+        group.counts = [*(each for each in group.counts if each is not earlier), count]
+        group.running += 1
+        self._latest = count
+        _count.set(count)
+        tool_usage.set(count.total)
+        try:
+            return await detached(body)
+        finally:
+            group.running -= 1
+            if not group.running:
+                del _groups[id(self._usage)]
+
+    def dump(self) -> object:
+        if (count := self._latest) is None or count.total == count.others:
+            return None
+        return durable.JSON_CODEC.dump(RunUsage, count.total - count.others)
+
+    def add(self, recorded: Any) -> None:
+        self._usage.incr(durable.JSON_CODEC.load(RunUsage, recorded))
 
 
 def _with_parallel_tools(check: Callable[..., None]) -> Any:
@@ -119,6 +139,15 @@ def _with_parallel_tools(check: Callable[..., None]) -> Any:
         check(self, usage)
 
     return checked
+
+
+def warn_of_enqueued(tool: str, problem: Exception) -> None:
+    """pydantic-ai records a tool's messages only with a result, or with an error of its own."""
+    effects = _enqueue.recorded_unit_side_effects() if nested_call.get() is None else None
+    if effects and effects.enqueued and not isinstance(problem, _RECORDED):
+        warn(
+            f"tool '{tool}' has raised an error, and loses the messages that it has enqueued; raise ToolFailed instead"
+        )
 
 
 def is_cut(streamed: object, response: ModelResponse) -> bool:

@@ -73,7 +73,7 @@ def _delay(headers: dict[str, str]) -> float | None:
 
 def check_finish(reason: object) -> None:
     """Raises for the finish reasons with which gateways and servers report that they have broken off."""
-    if reason in ("error", "abort", "network_error", "insufficient_system_resource"):
+    if str(reason).lower() in ("error", "timeout", "abort", "network_error", "insufficient_system_resource"):
         raise ConnectionError(f"the model's answer has broken off with the finish reason '{reason}'")
 
 

@@ -1,0 +1,88 @@
+"""Code of pydantic-ai that sees a tool's arguments before its step."""
+
+import collections
+
+import pytest
+from pydantic import BaseModel
+from pydantic_ai import RunContext, Tool
+from pydantic_ai.capabilities import Hooks
+from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
+
+import flotilla
+from flotilla import _encoding
+from flotilla.agents import ApprovalRequest, answer
+from flotilla.pydantic_ai import Durability
+from model_server import call_of
+from shops import events_of, result_of, started
+from test_pydantic_ai import output, shop
+
+pytestmark = pytest.mark.flotilla
+ledger = collections.UserList()
+
+
+class Refund(BaseModel):
+    amount: int
+
+
+def refund(amount: int = 5000) -> str:
+    ledger.append(amount)
+    return "refunded"
+
+
+def dynamic(*tools):
+    ledger.clear()
+    return DynamicToolset(lambda _: FunctionToolset(tools), id="own")
+
+
+def above_100(ctx, definition, arguments):
+    return arguments.get("amount", 0) > 100
+
+
+@pytest.mark.parametrize("arguments", ["{}", '{"amount": "5000"}', '{"amount": 5000}'])
+@pytest.mark.parametrize("is_approved", [False, True])
+async def test_the_rule_around_a_dynamic_toolset_gets_validated_arguments(arguments, is_approved, server):
+    server.replies = [(call_of("shop_refund", arguments), "")]
+    toolset = dynamic(refund).prefixed("shop").approval_required(above_100)
+    async with started(output(shop(toolsets=[toolset])), "refund") as run:
+        (request,) = await events_of(run, ApprovalRequest, 1)
+        assert ledger == []
+        await answer(run, request.id, is_approved)
+        await run.result(timeout=30)
+    assert ledger == [5000] * is_approved
+
+
+async def test_that_rule_lets_a_small_amount_pass_and_is_not_applied_to_a_delegate(server):
+    async def consult(amount: int) -> str:
+        return (await expert.run("refund")).output
+
+    expert = shop(toolsets=[dynamic(refund)])
+    server.replies = [(call_of("consult", '{"amount": "7"}'), ""), (call_of("refund", '{"amount": 700}'), "")]
+    await result_of(output(shop(toolsets=[dynamic(consult).approval_required(above_100)])), "consult")
+    assert ledger == [700]
+
+
+@pytest.mark.parametrize("arguments", ["{}", '{"amount": 7}'])
+async def test_the_log_names_a_dynamic_tool_whose_hook_has_seen_other_arguments(arguments, server, caplog):
+    async def guard(ctx, *, call, tool_def, args):
+        return args
+
+    _encoding.warn.cache_clear()
+    server.replies = [(call_of("refund", arguments), "")]
+    await result_of(output(shop(Hooks(before_tool_execute=guard), Durability(), toolsets=[dynamic(refund)])), "refund")
+    assert ("dynamic tool 'refund'" in caplog.text) == (arguments == "{}")
+    caplog.clear()
+
+
+@pytest.mark.parametrize("is_dynamic", [False, True])
+async def test_a_validator_cannot_change_the_arguments(is_dynamic, server):
+    def cap(ctx: RunContext, request: Refund) -> None:
+        request.amount = min(request.amount, 100)
+
+    def pay(request: Refund) -> None:
+        ledger.append(request.amount)
+
+    tool, server.replies = Tool(pay, args_validator=cap), [(call_of("pay", '{"amount": 5000}'), "")]
+    toolset = dynamic(tool)
+    with pytest.raises(flotilla.RunFailed, match="arguments of tool 'pay'"):
+        await result_of(output(shop(toolsets=[toolset if is_dynamic else FunctionToolset([tool], id="own")])), "pay")
+    assert ledger == []
