@@ -11,12 +11,13 @@ from typing import Any
 import agents
 from agents.memory.session import _get_session_wrapper
 
+from .._attempts import current_step
 from .._execution import in_workflow
 from .._guard import allow_io
 from ..errors import WrongState
 from ._calls import Options, record, refuse
 from ._context import own_context
-from ._replay import count
+from ._replay import count, local
 
 _Wrapper = agents.RunContextWrapper[Any] | None
 
@@ -35,6 +36,11 @@ def _keys(items: list[Any]) -> list[list[Any]]:
         _key(each) if "call_id" in each else [kind[0], f"{kind[1]} {next(numbers[kind])}"]
         for each, kind in zip(items, kinds, strict=True)
     ]
+
+
+def _ends() -> dict[str, list[Any]]:
+    """Returns the last items of the sessions that the workflow has read, by their IDs."""
+    return local("ends of sessions", dict)
 
 
 class DurableSession(agents.SessionABC):
@@ -94,29 +100,44 @@ class DurableSession(agents.SessionABC):
             return await body(own)
 
         identity = self.session_id, self._question
-        return await record(f"session:{name}{self._turn}", attempt, Options(), identity, wrapper and wrapper.context)
+        # A repeated pop would take another item.
+        options = Options(at_most_once=name == "pop_item")
+        return await record(f"session:{name}{self._turn}", attempt, options, identity, wrapper and wrapper.context)
 
     async def _call(self, method: str, wrapper: _Wrapper, *args: object) -> Any:
         if not in_workflow():
             return await self._plain(method, wrapper, *args)
+        _ends().pop(self.session_id, None)
         return await self._record(method, lambda own: self._plain(method, own, *args), wrapper)
 
     async def get_items(self, limit: int | None = None, *, wrapper: _Wrapper = None) -> Any:
-        return await self._call("get_items", wrapper, limit)
+        items = await self._call("get_items", wrapper, limit)
+        if in_workflow() and limit != 0:
+            _ends()[self.session_id] = list(items)
+        return items
 
     async def add_items(self, items: list[agents.TResponseInputItem], *, wrapper: _Wrapper = None) -> None:
         if not in_workflow():
             await self._plain("add_items", wrapper, items)
             return
-        name = "add_items"
+        name, end = "add_items", _ends().pop(self.session_id, None)
         while items:
-            written = await self._record(name, functools.partial(self._write, items), wrapper)
+            written = await self._record(name, functools.partial(self._write, items, end), wrapper)
+            if end is not None:
+                end = end + [each for each, key in zip(items, _keys(items), strict=True) if key in written]
             # A failed agent saves only its finished calls. After a retry, that record stands for this write.
             items = [each for each, key in zip(items, _keys(items), strict=True) if key not in written]
             name = "add_rest"
+        if end is not None:
+            _ends()[self.session_id] = end
 
-    async def _write(self, items: list[Any], wrapper: _Wrapper) -> list[Any]:
+    async def _write(self, items: list[Any], end: list[Any] | None, wrapper: _Wrapper) -> list[Any]:
         keys = _keys(items)
+        if end is not None and current_step().may_be_duplicate:
+            # A crash may have come between this write and its record.
+            stored = await self._plain("get_items", wrapper, len(end + items))
+            if stored == end + items:
+                return keys
         # An approval puts a call and its output into separate writes.
         if answered := [id for kind, id in keys if kind == _OUTPUT and [_CALL, id] not in keys]:
             stored = await self._plain("get_items", wrapper)

@@ -1,0 +1,84 @@
+"""A crash between a write to a session of the OpenAI Agents SDK and the record of its step."""
+
+import asyncio
+import contextlib
+
+import agents
+import pytest
+
+import flotilla
+import test_openai_agents as runners
+from flotilla import openai_agents
+from shops import started
+
+pytestmark = pytest.mark.flotilla
+
+
+class Stalling(agents.SQLiteSession):
+    """Hangs in one of its writes, before or after that has had its effect."""
+
+    def __init__(self, number, has_effect):
+        super().__init__("ann")
+        self.remaining, self.has_effect, self.stalled = number, has_effect, asyncio.Event()
+
+    async def write(self, write, *args):
+        self.remaining -= 1
+        if self.remaining or self.has_effect:
+            result = await write(*args)
+        if not self.remaining:
+            self.stalled.set()
+            await asyncio.Event().wait()
+        return result
+
+    async def add_items(self, items):
+        await self.write(super().add_items, items)
+
+    async def pop_item(self):
+        return await self.write(super().pop_item)
+
+
+async def after_crash(ask, memory):
+    async with started(ask, "hello") as run:
+        await memory.stalled.wait()
+        await run._session.crash(1)
+        await run._session.restart(1)
+        return await run.result(timeout=30)
+
+
+@pytest.mark.parametrize("has_effect", [False, True])
+@pytest.mark.parametrize("number", [1, 2])
+async def test_a_session_gets_each_message_once(server, number, has_effect):
+    async def ask(script):
+        await openai_agents.run(runners.shop(), script, session=openai_agents.session(memory))
+
+    server.replies = [({"content": "Hello."}, "stop")]
+    with contextlib.closing(Stalling(number, has_effect)) as memory:
+        await after_crash(ask, memory)
+        assert [each["role"] for each in await memory.get_items()] == ["user", "assistant"]
+
+
+async def test_an_interrupted_pop_does_not_take_a_second_item(server):
+    async def ask(_):
+        with pytest.raises(flotilla.OutcomeUnknown):
+            await openai_agents.session(memory).pop_item()
+
+    with contextlib.closing(Stalling(2, True)) as memory:
+        await memory.add_items([{"role": "user", "content": text} for text in "ab"])
+        await after_crash(ask, memory)
+        assert await memory.get_items() == [{"role": "user", "content": "a"}]
+
+
+@pytest.mark.parametrize("reads", [False, True])
+async def test_an_equal_message_after_a_restart_is_no_repeat(server, reads):
+    async def ask(_):
+        session = openai_agents.session(memory)
+        if reads:
+            await session.get_items()
+        for _ in range(2):
+            await session.add_items([message])
+
+    message = {"role": "user", "content": "ok"}
+    with contextlib.closing(Stalling(2, False)) as memory:
+        await memory.add_items([message])
+        await after_crash(ask, memory)
+        assert await memory.get_items() == [message] * 3
