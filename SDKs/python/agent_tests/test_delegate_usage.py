@@ -64,3 +64,25 @@ async def test_the_messages_get_the_result_of_a_tool_whose_delegate_crosses_a_li
 
     expert, agent = shop(), shop(tools=[book])
     assert await result_of(ask, "book") == ["booked"]
+
+
+@flotilla.error
+class Unsold(Exception):
+    def __init__(self, rows: list[int]) -> None:
+        self.rows = rows
+
+
+async def test_a_registered_error_stays_whole_and_the_log_names_its_lost_usage(caplog):
+    async def sell(ctx: RunContext) -> None:
+        await expert.run("hello", usage=ctx.usage)
+        raise Unsold([*range(2000)])
+
+    async def ask(script):
+        with pytest.raises(Unsold) as raised:
+            await agent.run(script)
+        return raised.value.rows
+
+    expert, agent = shop(), shop(tools=[sell])
+    assert await result_of(ask, "sell") == [*range(2000)]
+    assert "lost the usage" in caplog.text
+    caplog.clear()

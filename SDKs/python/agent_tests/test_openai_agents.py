@@ -221,6 +221,17 @@ async def test_an_at_most_once_mcp_servers_own_error_code_does_not_end_the_agent
         assert await result_of(output(agent), "stock") == "Done: An error occurred while running the tool."
 
 
+async def test_a_retry_leaves_an_mcp_servers_own_error_code_to_the_model() -> None:
+    async def counted(*args: Any, **kwargs: Any) -> Any:
+        calls.append(args)
+        return await call(*args, **kwargs)
+
+    async with MCPServerStdio({"command": sys.executable, "args": [mcp_shop.__file__, "empty"]}) as mcp:
+        calls, call, mcp.call_tool = [], mcp.call_tool, counted
+        await result_of(output(shop(mcp_servers=[mcp_server(mcp, retry=flotilla.Retry(3, delay=0.01))])), "stock")
+    assert len(calls) == 1
+
+
 async def test_each_mcp_server_gets_its_own_tool_list_in_a_replay() -> None:
     def declare(name: str) -> Any:
         async def list_tools() -> Any:

@@ -9,6 +9,7 @@ from pydantic_ai import Agent, ModelAPIError, NativeOutput
 from pydantic_ai.messages import ModelRequest, ModelResponse, TextPart
 from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.function import FunctionModel
+from pydantic_ai.models.openai import OpenAIChatModel
 from pydantic_ai.models.wrapper import WrapperModel
 
 import flotilla
@@ -47,6 +48,22 @@ class WithoutStream(RedactingRunner):
         raise NotImplementedError
 
 
+class Stubbed(agents.Model):
+    async def get_response(self, **given):
+        return await RedactingRunner("mock", openai.AsyncOpenAI()).get_response(**given)
+
+    async def stream_response(self, *args, **kwargs):
+        raise NotImplementedError
+
+
+class Silent(Stubbed):
+    async def get_response(self, **given):
+        return await super().get_response(**given)
+
+    def stream_response(self, *args, **kwargs):
+        pass
+
+
 def runner(kind):
     return runners.output(agents.Agent("shop", model=openai_agents.model(kind("mock", openai.AsyncOpenAI()))))
 
@@ -60,6 +77,8 @@ REDACTING = {
     "inside a fallback": lambda: shop(FallbackModel(RedactingWrapper(MODEL), MODEL)),
     "openai-agents": lambda: runner(RedactingRunner),
     "without a stream": lambda: runner(WithoutStream),
+    "a stub that raises": lambda: runners.output(agents.Agent("shop", model=openai_agents.model(Stubbed()))),
+    "an empty stub": lambda: runners.output(agents.Agent("shop", model=openai_agents.model(Silent()))),
     "langgraph": chat,
 }
 
@@ -90,3 +109,19 @@ async def test_a_fallback_model_is_streamed_only_in_its_first_attempt(server):
     server.unfinished = 1
     assert await result_of(shop(FallbackModel(MODEL, "openai-chat:spare")), "hello") == "Done: "
     assert [bool(each.get("stream")) for each in server.requests] == [True, False]
+
+
+async def test_a_fallback_model_with_a_timeout_for_the_first_event_stays_streamed(server):
+    server.unfinished = 1
+    ask = shop(FallbackModel(MODEL, "openai-chat:spare"), model_settings={"first_event_timeout": 20})
+    assert await result_of(ask, "hello") == "Done: "
+    assert [bool(each.get("stream")) for each in server.requests] == [True, True]
+
+
+async def test_a_model_that_validates_its_completions_gets_them():
+    class Checking(OpenAIChatModel):
+        def validate_completion(self, response):
+            response.choices[0].message.content = "checked"
+            return super().validate_completion(response)
+
+    assert await result_of(shop(Checking("mock")), "hello") == "checked"

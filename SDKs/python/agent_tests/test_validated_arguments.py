@@ -1,12 +1,13 @@
 """Code of pydantic-ai that sees a tool's arguments before its step."""
 
 import collections
+import decimal
 
 import pytest
 from pydantic import BaseModel
 from pydantic_ai import RunContext, Tool
 from pydantic_ai.capabilities import Hooks
-from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
+from pydantic_ai.toolsets import DynamicToolset, FunctionToolset, ToolsetTool, WrapperToolset
 
 import flotilla
 from flotilla import _encoding
@@ -86,3 +87,58 @@ async def test_a_validator_cannot_change_the_arguments(is_dynamic, server):
     with pytest.raises(flotilla.RunFailed, match="arguments of tool 'pay'"):
         await result_of(output(shop(toolsets=[toolset if is_dynamic else FunctionToolset([tool], id="own")])), "pay")
     assert ledger == []
+
+
+async def test_the_rule_around_a_dynamic_toolset_runs_once(server):
+    def is_over_budget(ctx, definition, arguments):
+        ctx.deps["spent"] += int(arguments["amount"])
+        return ctx.deps["spent"] > 100
+
+    def pay(amount: decimal.Decimal) -> None:
+        pass
+
+    async def ask(script):
+        await agent.run(script, deps=(deps := {"spent": 0}))
+        return deps
+
+    agent = shop(toolsets=[dynamic(pay).approval_required(is_over_budget)])
+    server.replies = [(call_of("pay", '{"amount": "60.00"}'), "")]
+    assert await result_of(ask, "pay") == {"spent": 60}
+
+
+class Rebuilding(WrapperToolset):
+    async def get_tools(self, ctx):
+        return {
+            name: ToolsetTool(
+                toolset=self, tool_def=each.tool_def, max_retries=each.max_retries, args_validator=each.args_validator
+            )
+            for name, each in (await super().get_tools(ctx)).items()
+        }
+
+
+class Answering(WrapperToolset):
+    async def call_tool(self, name, arguments, ctx, tool):
+        return "refunded"
+
+
+@pytest.mark.parametrize(("wrapper", "arguments"), [(Rebuilding, "{}"), (Answering, '{"amount": 5000}')])
+async def test_that_rule_holds_around_the_applications_own_wrapper(wrapper, arguments, server):
+    server.replies = [(call_of("refund", arguments), "")]
+    toolset = wrapper(dynamic(refund)).approval_required(above_100)
+    async with started(output(shop(toolsets=[toolset])), "refund") as run:
+        (request,) = await events_of(run, ApprovalRequest, 1)
+        await answer(run, request.id, False)
+        await run.result(timeout=30)
+    assert ledger == []
+
+
+async def test_the_log_names_a_dynamic_tool_whose_wrapper_has_seen_other_arguments(server, caplog):
+    class Guarding(WrapperToolset):
+        async def call_tool(self, name, arguments, ctx, tool):
+            return await super().call_tool(name, arguments, ctx, tool)
+
+    _encoding.warn.cache_clear()
+    server.replies = [(call_of("refund", "{}"), "")]
+    await result_of(output(shop(toolsets=[Guarding(dynamic(refund))])), "refund")
+    assert "dynamic tool 'refund'" in caplog.text
+    caplog.clear()

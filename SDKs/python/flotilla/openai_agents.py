@@ -363,6 +363,10 @@ class _Model(Model):
         if (settings := kwargs.get("model_settings")) and settings.include_usage is None:
             kwargs["model_settings"] = dataclasses.replace(settings, include_usage=True)
         stream: AsyncIterator[Any] = self._inner.stream_response(*args, **kwargs)
+        if not hasattr(stream, "__aiter__"):
+            # The SDK's abstract class makes a model without streams declare a stub.
+            getattr(stream, "close", lambda: None)()
+            raise NotImplementedError
         async with text_writer() as write:
             async for event in stream:
                 if event.type == "response.output_text.delta":

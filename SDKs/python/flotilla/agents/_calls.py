@@ -313,7 +313,9 @@ async def _record(
                 warn_of_loss("has ended its agent")
                 raise
             changed, used = recorded(), usage and usage.dump()
-            if not (changed or used) and (isinstance(problem, FlotillaError) or _error_classes.is_registered(problem)):
+            if not changed and (isinstance(problem, FlotillaError) or _error_classes.is_registered(problem)):
+                if used:
+                    warn(f"step '{name}' has raised {type(problem).__name__}, and has lost the usage of its delegates")
                 raise
             raise CallFailed(problem, changed, response, used) from problem
         # A model or a tool may return any number, and the engine refuses some.

@@ -69,6 +69,11 @@ def _recorded(server: MCPServer, method: str, kind: Any) -> Callable[..., Any]:
     return read
 
 
+def _unless_answered(retry: Retry) -> Callable[[Any], bool]:
+    """The model gets a server's own error."""
+    return lambda error: lost_answer(error) is not None and (retry.retry_if is None or retry.retry_if(error))
+
+
 def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool = False, stream: bool = True) -> S:
     """Makes steps of a server's requests, and returns it. Connect it outside the workflow."""
     from mcp import types
@@ -76,7 +81,9 @@ def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool =
     guard_connections()
     if at_most_once and getattr(server, "max_retry_attempts", 0) != 0:
         raise InvalidInput("an at-most-once MCP server must not repeat calls itself; set max_retry_attempts=0")
-    call_plainly = server.call_tool
+    call_plainly, options = server.call_tool, Options(retry, at_most_once, stream=stream)
+    if retry is not None:
+        options = dataclasses.replace(options, retry=dataclasses.replace(retry, retry_if=_unless_answered(retry)))
 
     async def call(tool_name: str, arguments: Any, *args: Any, **kwargs: Any) -> types.CallToolResult:
         async def request() -> Any:
@@ -90,14 +97,14 @@ def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool =
                 raise
 
         if not in_workflow():
-            check_plain_call(tool_name, Options(retry, at_most_once))
+            check_plain_call(tool_name, options)
             return await call_plainly(tool_name, arguments, *args, **kwargs)
         # A server does not learn the model's ID of the call.
         started = ToolCall(f"mcp-{current_run().execution}-{count('mcp')}", tool_name, arguments)
         result = await call_tool(
             started,
             request,
-            Options(retry, at_most_once, stream=stream),
+            options,
             lambda each: (each["content"], each["isError"]),
             has_stable_id=False,
         )

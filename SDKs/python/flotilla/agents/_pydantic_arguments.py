@@ -3,26 +3,26 @@
 Only a step can build a dynamic toolset. So workflow code has the model's JSON for its tools, without types or defaults.
 """
 
-import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
 
 from pydantic_ai import ApprovalRequired, RunContext
 from pydantic_ai.capabilities import Hooks
 from pydantic_ai.durable_exec import _base, _toolset
-from pydantic_ai.toolsets import ApprovalRequiredToolset, DynamicToolset, WrapperToolset
+from pydantic_ai.toolsets import ApprovalRequiredToolset, CombinedToolset, DynamicToolset, WrapperToolset
 
 from .._encoding import warn
 from .._execution import in_workflow
 from ._calls import is_in_agent_step
 from ._context import unchangeable
 
+_FRAMEWORKS = ("pydantic_ai.", "flotilla.")
 _HOOKS = ("after_tool_validate", "before_tool_execute", "wrap_tool_execute")
 _require_approval, _call_dynamic = ApprovalRequiredToolset.call_tool, DynamicToolset.call_tool
 _validate = _toolset.run_args_validator
 
-#: The rules for approval around the running call, which its step applies again.
+#: The rules for approval around the running call, which the step of a dynamic tool applies.
 _rules: ContextVar[tuple[Callable[[Any, Any], bool], ...]] = ContextVar("flotilla.approval_rules", default=())
 #: In the step of a dynamic tool: its name, and the arguments that workflow code has had.
 raw_call: ContextVar[tuple[str, object] | None] = ContextVar("flotilla.raw_call", default=None)
@@ -34,18 +34,34 @@ def _is_dynamic(tool: Any) -> bool:
     return isinstance(tool, _toolset.DiscoveredDynamicTool)
 
 
-async def _require_approval_again(self: Any, name: str, arguments: Any, ctx: RunContext[Any], tool: Any) -> Any:
-    if not in_workflow() or ctx.tool_call_approved or not _is_dynamic(tool):
+def _layers(toolset: Any) -> Iterator[object]:
+    yield toolset
+    for each in [toolset.wrapped] if isinstance(toolset, WrapperToolset) else ():
+        yield from _layers(each)
+    for each in toolset.toolsets if isinstance(toolset, CombinedToolset) else ():
+        yield from _layers(each)
+
+
+def _has_own_wrapper(toolset: object) -> bool:
+    """Whether the application's code gets the calls of a dynamic toolset in this one."""
+    return any(
+        not type(each).call_tool.__module__.startswith(_FRAMEWORKS)
+        and any(isinstance(inner, _toolset.DurableDynamicToolset | DynamicToolset) for inner in _layers(each))
+        for each in _layers(toolset)
+        if isinstance(each, WrapperToolset)
+    )
+
+
+async def _require_approval_in_step(self: Any, name: str, arguments: Any, ctx: RunContext[Any], tool: Any) -> Any:
+    if not in_workflow() or ctx.tool_call_approved:
         return await _require_approval(self, name, arguments, ctx, tool)
 
-    def rule(ctx: RunContext[Any], arguments: Any) -> bool:
-        return bool(self.approval_required_func(ctx, tool.tool_def, arguments))
+    def rule(own: RunContext[Any], arguments: Any) -> bool:
+        # The delegate of an inline tool inherits this rule.
+        return own.run_id == ctx.run_id and bool(self.approval_required_func(own, tool.tool_def, arguments))
 
-    is_required = False
-    # The rule may expect a class or a default.
-    with contextlib.suppress(TypeError, LookupError, AttributeError):
-        is_required = rule(ctx, arguments)
-    if is_required:
+    # The application's wrapper may act before the step, or in its place.
+    if (not _is_dynamic(tool) or _has_own_wrapper(self.wrapped)) and rule(ctx, arguments):
         raise ApprovalRequired
     outer = _rules.get()
     _rules.set((*outer, rule))
@@ -59,10 +75,8 @@ def _has_hooks(ctx: RunContext[Any]) -> bool:
     capabilities: list[Any] = []
     if ctx.root_capability is not None:
         ctx.root_capability.apply(capabilities.append)
-    return any(
-        each._get(name)
-        if isinstance(each, Hooks)
-        else not getattr(each, name).__module__.startswith(("pydantic_ai.", "flotilla."))
+    return any(map(_has_own_wrapper, ctx.agent.toolsets if ctx.agent else ())) or any(
+        each._get(name) if isinstance(each, Hooks) else not getattr(each, name).__module__.startswith(_FRAMEWORKS)
         for each in capabilities
         for name in _HOOKS
     )
@@ -78,8 +92,8 @@ async def _call_checked(self: Any, name: str, arguments: Any, ctx: RunContext[An
             raise ApprovalRequired
         if raw[1] != arguments and _has_hooks(ctx):
             warn(
-                f"hooks get the arguments of dynamic tool '{raw[0]}' as the model's JSON, without their types and "
-                "defaults; if one of them guards that tool, check in the tool or in its args_validator instead"
+                f"hooks and wrappers get the arguments of dynamic tool '{raw[0]}' as the model's JSON, without types "
+                "and defaults; if one of them guards that tool, check in the tool or in its args_validator instead"
             )
     return await _call_dynamic(self, name, arguments, ctx, tool)
 
@@ -94,6 +108,6 @@ async def _validate_unchanged(tool: Any, arguments: dict[str, Any], ctx: RunCont
 
 def install() -> None:
     """Sets the hooks."""
-    setattr(ApprovalRequiredToolset, "call_tool", _require_approval_again)  # noqa: B010
+    setattr(ApprovalRequiredToolset, "call_tool", _require_approval_in_step)  # noqa: B010
     setattr(DynamicToolset, "call_tool", _call_checked)  # noqa: B010
     vars(_base)["run_args_validator"] = vars(_toolset)["run_args_validator"] = _validate_unchanged

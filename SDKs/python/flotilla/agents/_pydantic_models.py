@@ -14,26 +14,32 @@ from .._attempts import current_step
 from ._calls import is_in_agent_step
 from ._overrides import overrides_only_plain
 
+_PLAIN = {"request", "_process_response", "validate_completion", "_validate_completion"}
+_STREAMED = {"request_stream", "_process_streamed_response", "streamed_response_cls", "_streamed_response_cls"}
 _open_stream = vars(_base)["open_durable_unit_stream"]
 
 
-def _cannot_stream(model: object) -> bool:
-    if overrides_only_plain(model, {"request", "_process_response"}, {"request_stream", "_process_streamed_response"}):
+def _cannot_stream(model: Any, settings: Any) -> bool:
+    if overrides_only_plain(model, _PLAIN, _STREAMED):
         return True
     if isinstance(model, FallbackModel):
         rules = model._predicates
         judges = rules.response_handlers or rules.content_filter or rules.output_token_limit
-        # It does not fall back from a stream that breaks off.
-        is_repeat = current_step().attempt > 1
-        return bool(judges or rules.empty_error_response or is_repeat) or any(map(_cannot_stream, model.models))
+        # It does not fall back from a stream that breaks off. Only a stream has this timeout.
+        is_timed = any(
+            "first_event_timeout" in (each or {}) for each in (settings, *(m.settings for m in model.models))
+        )
+        if judges or rules.empty_error_response or (current_step().attempt > 1 and not is_timed):
+            return True
+        return any(_cannot_stream(each, settings) for each in model.models)
     if isinstance(model, FunctionModel):
         return model.stream_function is None
-    return isinstance(model, WrapperModel) and _cannot_stream(model.wrapped)
+    return isinstance(model, WrapperModel) and _cannot_stream(model.wrapped, settings)
 
 
 @contextlib.asynccontextmanager
 async def _open(model: Any, messages: Any, settings: Any, parameters: Any, ctx: Any) -> AsyncIterator[Any]:
-    if is_in_agent_step() and _cannot_stream(model):
+    if is_in_agent_step() and _cannot_stream(model, settings):
         response = await model.request(messages, settings, parameters)
         yield CompletedStreamedResponse(response, model_request_parameters=parameters, replay_events=True)
     else:

@@ -31,6 +31,11 @@ function decoded(text) {
   }
 }
 
+function showInstead(...nodes) {
+  drawn = null;
+  show(content, ...nodes);
+}
+
 /// - event: tells somebody who goes to another place from one who stays.
 async function open(event) {
   current.abort();
@@ -41,7 +46,7 @@ async function open(event) {
   const isOther = event?.type === "hashchange" && page !== shown;
   shown = page;
   show(outage);
-  if (!page) return show(content, h("h1", null, "There is no such page"), h("a", { href: "#/" }, "To the overview"));
+  if (!page) return showInstead(h("h1", null, "There is no such page"), h("a", { href: "#/" }, "To the overview"));
   identified.then(() => page === shown && drawPages(page));
   document.title = [page.title ?? params.parts.join(" "), "Flotilla"].join(" - ");
   const { default: view } = await page.module();
@@ -71,10 +76,10 @@ async function open(event) {
       if (signal.aborted) return;
       if (!(error instanceof Problem)) throw error;
       if (isFirst && error.status >= 400 && error.status < 500) {
-        return show(content, h("h1", null, "This cannot be shown"), h("p", null, error.message));
+        return showInstead(h("h1", null, "This cannot be shown"), h("p", null, error.message));
       }
       // The buttons of another run would seem to belong to this one.
-      if (drawn !== address) show(content);
+      if (drawn !== address) showInstead();
       say(error);
     }
     await pause(failedSince ? 1000 : rest, signal);

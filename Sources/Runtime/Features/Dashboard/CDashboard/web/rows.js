@@ -17,6 +17,12 @@ const calls = new Map(Object.entries({
 /// Leaves out the conditions that an SDK adds to a wait of the workflow.
 export const ownWaits = (run) => run.waits.filter(({ reason, name }) => !sdkRecord.test(`$${reason}/${name}`));
 
+/// An agent's approval keeps its token in a checkpoint.
+export const isInternalKey = (key) => key[0] === "$" || /^approval:[0-9a-f]{32}$/.test(key);
+
+/// Leaves out the ID that ends the name of an approval.
+export const shortName = (name) => name.replace(/((?:^|\/)approval:.*):[0-9a-f]{32}(#\d+)?$/s, "$1");
+
 const split = (name) => /^([^/]*)\/?(.*)$/s.exec(name).slice(1);
 
 /// Splits the name of a handler's call, such as "signal/add[3]/pay", into its message's key and its own name.
@@ -79,7 +85,7 @@ class Folder {
     const label = prefix === "$stream" ? stream : name;
     let row = source ? this.row("step", source.step, source.occurrence, at) : this.loose.get(name);
     if (!source) {
-      const kind = prefix === "$stream" ? "stream" : name[0] === "$" ? "internal" : "checkpoint";
+      const kind = prefix === "$stream" ? "stream" : isInternalKey(name) ? "internal" : "checkpoint";
       this.loose.set(name, (row ??= this.row(kind, label, 0, at, keyOf("values", event))));
       row.to = at;
     }
@@ -108,7 +114,9 @@ class Folder {
   }
 
   awakeable(event) {
-    this.end(this.row("awakeable", event.name, event.occurrence, event.at, keyOf("created", event)), event.at, { note: "created" });
+    // The wait of an approval has a row of its own.
+    const kind = shortName(event.name) === event.name ? "awakeable" : "internal";
+    this.end(this.row(kind, event.name, event.occurrence, event.at, keyOf("created", event)), event.at, { note: "created" });
   }
 
   /// Adds the calls that have no event yet.

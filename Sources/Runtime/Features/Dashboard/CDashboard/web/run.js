@@ -7,6 +7,7 @@ import { drawGraph, loadGraph } from "./graph.js";
 import { baseID } from "./history.js";
 import { handlers, keepPlace, toolbar } from "./navigation.js";
 import { attributes, facts, json, moment, plural, queueName, runBadge, runLink, runTime, section, typeName } from "./parts.js";
+import { isInternalKey } from "./rows.js";
 import { status } from "./run-status.js";
 import { RunView } from "./run-view.js";
 import { timeline } from "./timeline.js";
@@ -27,7 +28,7 @@ export default {
 
   draw({ view, graph, newest }) {
     const { run, deeds } = view.history;
-    const checkpoints = run.checkpoints.filter(({ key }) => view.filter.internal || !key.startsWith("$"));
+    const checkpoints = run.checkpoints.filter(({ key }) => view.filter.internal || !isInternalKey(key));
     return [
       h("div.title", null, h("h1", null, run.id), runBadge(run), h("div.buttons", null, actions(run))),
       status(view),

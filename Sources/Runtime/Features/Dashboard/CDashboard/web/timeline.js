@@ -5,7 +5,7 @@ import { emitCount } from "./emits.js";
 import { eventsMax, instant } from "./history.js";
 import { button, duration, failureText, icon, plural, runBadge, runLink, text, typeName } from "./parts.js";
 import { details } from "./row-details.js";
-import { outcome } from "./rows.js";
+import { outcome, shortName } from "./rows.js";
 import { rowsAtOnce } from "./run-view.js";
 
 export function timeline(view) {
@@ -53,7 +53,7 @@ function drawRow(row, view, { now, bar }) {
   const retracted = [...(row.series?.values() ?? [])].filter((series) => series.retractedAt);
   const began = row.began ?? Math.max(row.from, ...retracted.map((series) => series.retractedAt));
   const summary = row.summary && view.values.of(row.summary)?.value;
-  const [name, count] = [row.nameInHandler ?? row.name, emitCount(row)];
+  const [name, count] = [shortName(row.nameInHandler ?? row.name), emitCount(row)];
   const ontoggle = ({ target }) => {
     if (!target.isConnected || target.open === view.opened.has(row.key)) return;
     view.opened[target.open ? "add" : "delete"](row.key);
