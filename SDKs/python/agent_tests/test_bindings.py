@@ -107,9 +107,10 @@ async def test_a_tool_with_another_binding_cannot_take_the_place_of_a_call(kind)
 
 
 @pytest.mark.parametrize("is_inline", [False, True])
-async def test_another_tool_of_a_module_is_called_although_it_has_the_same_name(is_inline):
+async def test_another_tool_of_a_module_is_called_although_it_has_the_same_name(is_inline, caplog):
     tools = {name: tool(Credit(customer=name), inline=is_inline) for name in ("ann", "bob")}
     assert await result_of(resumed(tools.get, ["ann"], ["bob"])) == "bob"
+    caplog.clear()
 
 
 async def test_an_inline_tool_may_assign_a_variable_of_the_workflow():

@@ -95,7 +95,7 @@ async def test_the_retry_of_a_node_that_has_timed_out_gets_the_result_of_its_pla
         attempts.add(runtime.execution_info.node_attempt)
         if len(attempts) > 2:
             await release()
-        return {"result": (await book.ainvoke({"type": "tool_call", "id": "1", "name": "book", "args": {}})).content}
+        return {"result": await book.ainvoke({})}
 
     assert await result_with_retries(node, 0.5) == {"result": "booked"}
     assert calls == ["book"]

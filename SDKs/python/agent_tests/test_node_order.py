@@ -7,6 +7,7 @@ import pytest
 from langchain_core.messages import HumanMessage
 from langgraph.func import task
 from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.runtime import get_runtime
 from langgraph.types import Command, RetryPolicy, interrupt
 from pydantic import BaseModel, Field, SecretStr
 
@@ -235,25 +236,19 @@ async def test_the_log_names_a_kept_call_that_its_node_may_have_undone(caplog):
     caplog.clear()
 
 
-async def test_a_retry_refuses_an_at_most_once_call_with_the_new_result_of_a_direct_one():
+async def test_a_retry_keeps_the_direct_call_that_a_kept_one_depends_on():
     @tool
     def quote() -> int:
         """Quotes."""
         return next(prices)
 
-    @tool(at_most_once=True)
-    def debit(amount: int) -> None:
-        """Debits."""
-        ledger.append(amount)
-
     async def pay(state):
-        await debit.ainvoke({"amount": await quote.ainvoke({})})
+        await kept.ainvoke({"amount": await quote.ainvoke({})})
         await charge.ainvoke({"amount": 21})
 
     prices = iter([10, 12])
-    with pytest.raises(flotilla.RunFailed, match="without its earlier call of at-most-once tool 'debit'"):
-        await result_of(lambda _: run_twice(pay))
-    assert ledger == [10, 21]
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [10, 21, 21]
 
 
 async def test_a_failure_before_the_first_call_of_a_resumed_node_repeats_nothing():
@@ -328,7 +323,7 @@ async def test_a_resumed_node_reads_again_through_an_ordinary_tool_and_the_log_s
     _encoding.warn.cache_clear()
     await result_of(lambda _: run_twice(pay))
     assert ledger == [40]
-    assert "calls tool 'balance' again" in caplog.text
+    assert "may call tool 'balance' again" in caplog.text
     caplog.clear()
 
 
@@ -360,5 +355,51 @@ async def test_a_resumed_node_continues_a_list_of_equal_ordinary_calls(caplog):
     _encoding.warn.cache_clear()
     await result_of(ask)
     assert ledger == [10, 500, 10]
-    assert "calls tool 'charge' again" in caplog.text
+    assert "may call tool 'charge' again" in caplog.text
+    caplog.clear()
+
+
+async def test_a_resumed_node_keeps_all_ordinary_calls_if_one_precedes_a_kept_one_and_the_log_says_so(caplog):
+    async def pay(state):
+        await charge.ainvoke({"amount": 10})
+        await kept.ainvoke({"amount": 20})
+        await charge.ainvoke({"amount": 30})
+        interrupt("Continue?")
+
+    _encoding.warn.cache_clear()
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [10, 20, 30]
+    assert "with the earlier result of tool 'charge'" in caplog.text
+    caplog.clear()
+
+
+async def test_a_resumed_node_may_put_a_new_read_into_its_system_prompt(server, caplog):
+    @tool
+    def balance() -> int:
+        """Reads."""
+        return next(balances)
+
+    async def pay(state):
+        await chat().ainvoke([("system", f"Balance: {await balance.ainvoke({})}"), ("user", "hello")])
+        await charge.ainvoke({"amount": 10})
+        interrupt("Continue?")
+
+    balances = iter([100, 40])
+    await result_of(lambda _: run_twice(pay))
+    assert [each["messages"][0]["content"] for each in server.requests] == ["Balance: 100", "Balance: 40"]
+    caplog.clear()
+
+
+async def test_the_log_names_a_call_that_a_retry_repeats_after_a_kept_read(caplog):
+    async def pay(state):
+        await charge.ainvoke({"amount": 10})
+        await kept.ainvoke({"amount": 20})
+        await charge.ainvoke({"amount": 30})
+        if get_runtime().execution_info.node_attempt == 1:
+            raise ConnectionError
+
+    _encoding.warn.cache_clear()
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [10, 20, 30, 30]
+    assert "may call tool 'charge' again" in caplog.text
     caplog.clear()

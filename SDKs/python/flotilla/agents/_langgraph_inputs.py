@@ -83,6 +83,9 @@ class Inputs:
     #: The members of the context that have changed since the first call.
     outputs: set[tuple[str, object]] = dataclasses.field(default_factory=set)
 
+    def forget_result(self) -> None:
+        self.has_finished = False
+
     def changes(self, later: "Inputs") -> list[tuple[str, object]]:
         """Leaves out what tools have changed in the context, and the missing keys that a checkpoint does not keep."""
         now = _data("context", public_members(self.context))

@@ -20,8 +20,7 @@ from ._agent_runs import interrupted, noting, proceed, started_tools
 from ._aliases import copied
 from ._calls import refuse
 from ._langgraph_answers import answers_of
-from ._langgraph_order import Position, Progress, refuse_equal
-from ._langgraph_ordinary import OrdinaryCalls
+from ._langgraph_order import Position, Progress, refuse_equal, warn_of_mixed, warn_of_resumed, warn_of_undone
 from ._langgraph_repeats import SCRATCHPAD, failed_tasks, interrupted_tasks, node_of, run_of, running_node
 from ._replay import YIELDS_MAX, count, local
 
@@ -54,10 +53,16 @@ class _Call:
     unrepeatable: str
     #: That of a tool's call without an ID.
     position: Position | None
+    #: Whether it repeats with its node, as in LangGraph.
+    restarts: bool
+    #: Precedes that.
+    on_restart: Callable[[], None]
     #: Whether a fallback or a second try has made up for the call's failure.
     is_handled: bool = False
-    #: Whether the node has called a tool after this call.
+    #: Whether the node has made a tool call after it that does not repeat.
     precedes_tool: bool = False
+    #: Whether a call that does not repeat has followed it, and may depend on its result.
+    precedes_kept: bool = False
     #: The latest run of the node that has made a call with the same key and another detail.
     bypassed_in: object = None
     #: The number of calls that had ended before it.
@@ -132,7 +137,8 @@ class _Node:
         self.unused: list[_Slot] = []
         #: Of the branches that have called tools directly, by the number of a run and their places.
         self.progress = collections.defaultdict[int, dict[tuple[int, ...], Progress]](dict)
-        self.ordinary = OrdinaryCalls()
+        #: Whether it keeps the result of an ordinary tool's direct call.
+        self._has_old_results = False
 
     def taken(self, run: Any) -> dict[object, set[int]]:
         """Returns a run's occurrences of each call. LangGraph makes a new `ExecutionInfo` whenever it starts a node."""
@@ -141,9 +147,7 @@ class _Node:
                 return taken
         # Another answer would repeat a tool that is still running, or that has finished unseen.
         is_used = any(not each.task.done() or each.has_finished_unseen for each in self.calls.values() if each.is_tool)
-        is_retry = run.node_attempt > 1 or run.task_id in failed_tasks()
-        ended = [(each.position, each.has_failed) for each in self.calls.values() if each.position and each.task.done()]
-        self.ordinary.note_run(is_retry, ended)
+        self._forget_direct_calls(is_retry := run.node_attempt > 1 or run.task_id in failed_tasks())
         if is_retry:
             # The node may have failed because of these answers.
             for slot in () if is_used else self.unused:
@@ -151,6 +155,29 @@ class _Node:
         self.unused.clear()
         self._runs.append((run, taken := collections.defaultdict[object, set[int]](set)))
         return taken
+
+    def _forget_direct_calls(self, is_retry: bool) -> None:
+        """Drops those of the latest run. A result may have aged, and a failed run may have undone an effect."""
+        ended = [each for each in self.calls.values() if each.task.done()]
+        finished = [each for each in ended if each.restarts and not each.has_failed]
+        kept = [each.position.tool for each in finished if each.position and each.precedes_kept]
+        # An old result, such as a list of open orders, would lead the node to calls that it has finished.
+        self._has_old_results |= bool(kept)
+        for each in finished:
+            each.precedes_kept |= self._has_old_results and not is_retry
+            each.restarts = not each.precedes_kept
+            if each.position and not is_retry:
+                warn_of_resumed(each.position.tool, each.precedes_kept)
+            elif each.position and each.restarts and kept:
+                warn_of_mixed(kept[0], each.position.tool)
+        if is_retry:
+            warn_of_undone([(each.position, each.has_failed, each.restarts) for each in ended if each.position])
+        for slot, each in [*self.calls.items()]:
+            if each.restarts and each.run_number == len(self._runs) - 1 and each.task.done():
+                each.is_handled &= each.precedes_kept and not is_retry
+                if not each.has_failed:
+                    each.on_restart()
+                    del self.calls[slot]
 
     def occurrence(self, run: Any, key: tuple[Any, str, str], places: tuple[int, ...], detail: str) -> int:
         """Prefers the call of the same branch, because remembered results change the order of the branches."""
@@ -266,28 +293,6 @@ def _noting_counters(config: Any, drawn: list[tuple[str, int]]) -> Any:
     return config | {"configurable": config["configurable"] | {SCRATCHPAD: noting}}
 
 
-def _check_call(kind: str) -> None:
-    proceed()
-    if has_idle_timeout.get() and kind in ("model", "tool"):
-        refuse("a node's idle_timeout cannot see a step's progress; use run_timeout, or the timeouts of flotilla.Retry")
-
-
-async def in_each_run(config: Any, name: str, identity: str, start: Callable[[Any], Awaitable[Any]]) -> Any:
-    """Makes a direct call of an ordinary tool, which no run of its node remembers."""
-    _check_call("tool")
-    if (run := run_of(config := node_of(config))) is None:
-        return await start(config)
-    (node := _node_of(run)).taken(run)
-    # That list belongs to an enclosing inline tool.
-    outer = started_tools.get()
-    started_tools.set([])
-    try:
-        with node.ordinary.noting(name, identity):
-            return await start(config)
-    finally:
-        started_tools.set(outer)
-
-
 async def once(
     config: Any,
     kind: str,
@@ -297,9 +302,13 @@ async def once(
     detail: str = "",
     name: str = "",
     is_direct: bool = False,
+    restarts: bool = False,
+    on_restart: Callable[[], None] = lambda: None,
 ) -> Any:
     """Calls `start` with a config, unless an earlier run of the node has made this occurrence of the call."""
-    _check_call(kind)
+    proceed()
+    if has_idle_timeout.get() and kind in ("model", "tool"):
+        refuse("a node's idle_timeout cannot see a step's progress; use run_timeout, or the timeouts of flotilla.Retry")
     run = run_of(config := node_of(config))
     if run is None or SCRATCHPAD not in config["configurable"]:
         return await start(config)
@@ -316,19 +325,26 @@ async def once(
     started: list[asyncio.Task[Any]] = []
 
     async def call() -> Any:
+        def keep_earlier() -> None:
+            node.unused.clear()
+            for each in earlier:
+                each.precedes_kept = True
+
         _parent.set(slot)
         started_tools.set(started)
+        is_kept = kind not in ("model", "defaults") and not restarts
+        earlier = [each for each in node.calls.values() if each.restarts and each.task.done()] if is_kept else []
         with answers_of(run.task_id).asking_as(slot):
             try:
                 result = await start(_noting_counters(config, drawn))
             finally:
                 # Another answer would repeat an at-most-once tool, even one that has failed.
                 if started and not repeats_failure:
-                    node.unused.clear()
+                    keep_earlier()
         for each in failed:
             each.is_handled = not each.task.cancelled()
-        if kind not in ("model", "defaults"):
-            node.unused.clear()
+        if is_kept:
+            keep_earlier()
         return result
 
     known, unrepeatable = node.calls.get(slot), "" if repeats_failure else name
@@ -347,9 +363,9 @@ async def once(
     if known is None and kind == "tool":
         with noting():
             await node.check_new_tool(run, unrepeatable)
-    for (other, index), each in node.calls.items() if kind == "tool" else ():
+    for (other, index), each in node.calls.items() if kind == "tool" and not restarts else ():
         each.precedes_tool |= index in node.taken(run)[other]
-    if known and known.has_failed and not known.was_stopped and run.node_attempt == 1:
+    if known and known.has_failed and not known.was_stopped and run.node_attempt == 1 and not restarts:
         # The answer to an interrupt is no retry.
         repeats_failure = repeats_failure and run.task_id not in interrupted_tasks()
     if known is None or (repeats_failure and known.has_failed and not known.is_handled):
@@ -369,6 +385,8 @@ async def once(
             node.number_of(run),
             unrepeatable,
             position,
+            restarts,
+            on_restart,
         )
         known.task.add_done_callback(known.note_end)
         # The next run lacks this task, and must have the same places.

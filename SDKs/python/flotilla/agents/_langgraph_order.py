@@ -6,14 +6,10 @@ A direct call of a tool has no ID, so a later equal call would then get the resu
 import dataclasses
 from typing import NoReturn
 
+from .._encoding import warn
 from ..errors import WrongState
 from ._agent_runs import noting
 from ._replay import count
-
-
-def next_number() -> int:
-    """Orders the direct calls of all tools."""
-    return count("tool positions")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -39,7 +35,7 @@ class Progress:
     redone: int = -1
 
     def advance(self, tool: str, interrupts: int) -> Position:
-        position = Position(tool, next_number(), self.path, interrupts)
+        position = Position(tool, count("tool positions"), self.path, interrupts)
         self.path = hash((self.path, tool))
         return position
 
@@ -57,6 +53,39 @@ class Progress:
         is_moved = self.has_new_call and self.redone < 0 and own.path != finished.path
         if own.interrupts > finished.interrupts or (is_alone and (is_moved or self.redone > finished.number)):
             refuse_equal(own.tool)
+
+
+def warn_of_undone(calls: list[tuple[Position, bool, bool]]) -> None:
+    """Precedes a retry. It gets the direct calls, and whether each has failed and whether it repeats."""
+    failure = max((place.number for place, has_failed, _ in calls if has_failed), default=-1)
+    later = {place.tool for place, _, _ in calls if place.number > failure}
+    for place, has_failed, repeats in calls:
+        if place.number < failure and not (has_failed or repeats) and later - {place.tool}:
+            warn(
+                f"the retry of a node keeps the result of tool '{place.tool}', although the node has called "
+                f"{sorted(later)} after a failure; if that has undone its effect, retry in a loop inside the node"
+            )
+
+
+def warn_of_mixed(kept: str, repeated: str) -> None:
+    warn(
+        f"the retry of a node keeps the result of tool '{kept}', and may call tool '{repeated}' again; "
+        "if that repeats an effect, set at_most_once=True, or retry in a loop inside the node"
+    )
+
+
+def warn_of_resumed(tool: str, is_kept: bool) -> None:
+    """Follows an interrupt after the direct call of an ordinary tool. Nothing tells a read from an effect."""
+    if is_kept:
+        warn(
+            f"a node resumes with the earlier result of tool '{tool}', because it has also made a call that must not "
+            "repeat; if that result may be out of date, call the tool again after the interrupt"
+        )
+    else:
+        warn(
+            f"a node resumes, and may call tool '{tool}' again; if that repeats an effect, "
+            "make the call in a @task or an earlier node, or set at_most_once=True"
+        )
 
 
 def refuse_equal(tool: str) -> NoReturn:

@@ -46,7 +46,7 @@ from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
 from ._langgraph_inputs import inputs_of
-from ._langgraph_nodes import in_each_run, once
+from ._langgraph_nodes import once
 from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
 from ._langgraph_states import GivenState, StateCopies
@@ -188,8 +188,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         node = node_of(config)
         injected = _injected(tool_input, call)
         visible = digest([call.call_id, call.name, without_message_ids(shown)])
-        repeats = not (call.call_id or options.at_most_once or options.inline or needs_approval)
-        is_remembered = run_of(node) is not None and not repeats
+        is_remembered = run_of(node) is not None
         binding = hidden_in(_given(self, tool_input)) if is_remembered and not call.call_id else ""
         binding += binding_of(inner) if is_local and is_remembered else ""
         # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.
@@ -235,16 +234,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 raise Rejected(answer.reason)
             return ToolMessage(answer.reason, name=call.name, tool_call_id=call.call_id, status="error")
 
-        def restored(outcome: Any, key: object = None, run: object = None) -> Any:
-            loaded = load(deepcopy(outcome))
-            if edits := outcome.get("edits"):
-                state.merge(call.name, loaded, edits, key, run)
-            return loaded
-
         async def result() -> Any:
-            if repeats:
-                outcome = await in_each_run(config, call.name, identity, start)
-                return denied(outcome.answer) if isinstance(outcome, _Denied) else restored(outcome)
             # Other injected data make another call, which must not take the place of an at-most-once one.
             inputs = None
             if (run := run_of(node)) is not None and node["configurable"].get(_CHECKPOINTER):
@@ -266,20 +256,31 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                     detail + binding,
                     call.name,
                     is_direct=not call.call_id,
+                    restarts=not (call.call_id or options.at_most_once or options.inline or needs_approval),
+                    on_restart=inputs.forget_result if inputs else lambda: None,
                 )
             if isinstance(outcome, _Denied):
                 return denied(outcome.answer)
             if inputs is not None:
                 inputs.has_finished = True
-            return outcome if options.inline else restored(outcome, run and (run.task_id, versioned), run)
+            if options.inline:
+                return outcome
+            loaded = load(deepcopy(outcome))
+            if edits := outcome.get("edits"):
+                state.merge(call.name, loaded, edits, run and (run.task_id, versioned), run)
+            return loaded
 
         outer_place, place = own_place.get(), 0
         if not decisions().expects(call):
             settings = settings_of(config)
             secrets = {name: settings.pop(name) for name in [*settings] if _SECRET.search(str(name))}
             key = digest([call.name, call.arguments, injected, enclosing_origin()])
-            find = functools.partial(place_of, call.name, key, settings, context, secrets)
-            place = await (find() if repeats else once(config, "defaults", f"place:{key}", lambda _: find()))
+            place = await once(
+                config,
+                "defaults",
+                f"place:{key}",
+                lambda _: place_of(call.name, key, settings, context, secrets),
+            )
         own_place.set(f"#{place}" if place else "")
         try:
             asking = functools.partial(approve, call, timeout)
