@@ -403,3 +403,40 @@ async def test_the_log_names_a_call_that_a_retry_repeats_after_a_kept_read(caplo
     assert ledger == [10, 20, 30, 30]
     assert "may call tool 'charge' again" in caplog.text
     caplog.clear()
+
+
+async def test_a_resumed_node_keeps_the_read_before_an_inline_tool_that_interrupts(caplog):
+    @tool
+    def quote() -> int:
+        """Quotes."""
+        return next(prices)
+
+    @tool(inline=True)
+    async def confirm(amount: int) -> None:
+        """Asks, and charges."""
+        interrupt(amount)
+        await book(amount)
+
+    async def pay(state):
+        await confirm.ainvoke({"amount": await quote.ainvoke({})})
+
+    prices = iter([10, 12])
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [10]
+    caplog.clear()
+
+
+async def test_a_resumed_node_that_keeps_its_results_does_not_repeat_a_failed_first_try(caplog):
+    async def pay(state):
+        await charge.ainvoke({"amount": 10})
+        await remember.ainvoke({})
+        await charge.with_retry(wait_exponential_jitter=False).ainvoke({"amount": 21})
+        interrupt("Continue?")
+
+    @tool(at_most_once=True)
+    def remember() -> None:
+        """Does nothing."""
+
+    await result_of(lambda _: run_twice(pay))
+    assert ledger == [10, 21, 21]
+    caplog.clear()

@@ -82,3 +82,15 @@ async def test_an_equal_message_after_a_restart_is_no_repeat(server, reads):
         await memory.add_items([message])
         await after_crash(ask, memory)
         assert await memory.get_items() == [message] * 3
+
+
+async def test_a_limited_read_does_not_make_an_equal_message_a_repeat(server):
+    async def ask(_):
+        await (session := openai_agents.session(memory)).get_items(1)
+        await session.add_items([message])
+
+    message = {"role": "user", "content": "ok"}
+    with contextlib.closing(Stalling(2, False)) as memory:
+        await memory.add_items([message] * 2)
+        await after_crash(ask, memory)
+        assert await memory.get_items() == [message] * 3

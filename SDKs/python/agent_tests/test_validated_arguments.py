@@ -142,3 +142,37 @@ async def test_the_log_names_a_dynamic_tool_whose_wrapper_has_seen_other_argumen
     await result_of(output(shop(toolsets=[Guarding(dynamic(refund))])), "refund")
     assert "dynamic tool 'refund'" in caplog.text
     caplog.clear()
+
+
+async def test_that_rule_sees_the_tools_name_with_its_prefix(server):
+    def rule(ctx, definition, arguments):
+        return ctx.tool_name == "shop_refund" and above_100(ctx, definition, arguments)
+
+    server.replies = [(call_of("shop_refund", "{}"), "")]
+    async with started(output(shop(toolsets=[dynamic(refund).prefixed("shop").approval_required(rule)]))) as run:
+        (request,) = await events_of(run, ApprovalRequest, 1)
+        await answer(run, request.id, False)
+        await run.result(timeout=30)
+
+
+async def test_that_rule_may_count_parallel_calls_in_a_variable_of_the_workflow(server):
+    async def ask(script):
+        def is_over_budget(ctx, definition, arguments):
+            spent.append(arguments["amount"])
+            return sum(spent) > 100
+
+        spent = []
+        with flotilla.allow_io():
+            agent = shop(toolsets=[toolset.approval_required(is_over_budget)])
+        await agent.run(script)
+        return spent
+
+    calls = [
+        call_of("refund", f'{{"amount": {n}}}')["tool_calls"][0] | {"index": n - 60, "id": str(n)} for n in (60, 61)
+    ]
+    toolset, server.replies = dynamic(refund), [({"tool_calls": calls}, "")]
+    async with started(ask) as run:
+        (request,) = await events_of(run, ApprovalRequest, 1)
+        await answer(run, request.id, False)
+        assert await run.result(timeout=30) == [60, 61]
+    assert ledger == [60]

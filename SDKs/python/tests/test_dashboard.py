@@ -208,6 +208,15 @@ def test_an_approval_is_shown_as_one_wait(node: BlockingNode, page: Browser) -> 
     assert "approval:" not in "".join(page.texts("main dt, main table"))
 
 
+def test_an_approval_without_an_answer_keeps_a_row(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.refunds, [{"order": "A1"}], id="unanswered")
+    visit(page, run.id)
+    page.sees("A1", ".approval")
+    run.terminate()
+    page.sees("terminated", ".title")
+    assert [name.strip() for name in page.texts(".name") if "approval" in name] == ["awakeable approval:refund"]
+
+
 def test_parallel_approvals_are_each_answered_by_their_own_buttons(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.refunds, [{"order": order} for order in ("A1", "B2", "C3")], id="refunds")
     visit(page, "refunds")

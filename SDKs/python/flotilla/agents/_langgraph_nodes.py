@@ -63,6 +63,8 @@ class _Call:
     precedes_tool: bool = False
     #: Whether a call that does not repeat has followed it, and may depend on its result.
     precedes_kept: bool = False
+    #: Whether such a call has failed or interrupted after it. A retry repeats that call, and a resume remembers it.
+    precedes_failure: bool = False
     #: The latest run of the node that has made a call with the same key and another detail.
     bypassed_in: object = None
     #: The number of calls that had ended before it.
@@ -160,6 +162,8 @@ class _Node:
         """Drops those of the latest run. A result may have aged, and a failed run may have undone an effect."""
         ended = [each for each in self.calls.values() if each.task.done()]
         finished = [each for each in ended if each.restarts and not each.has_failed]
+        for each in finished:
+            each.precedes_kept |= each.precedes_failure and not is_retry
         kept = [each.position.tool for each in finished if each.position and each.precedes_kept]
         # An old result, such as a list of open orders, would lead the node to calls that it has finished.
         self._has_old_results |= bool(kept)
@@ -174,7 +178,7 @@ class _Node:
             warn_of_undone([(each.position, each.has_failed, each.restarts) for each in ended if each.position])
         for slot, each in [*self.calls.items()]:
             if each.restarts and each.run_number == len(self._runs) - 1 and each.task.done():
-                each.is_handled &= each.precedes_kept and not is_retry
+                each.is_handled &= self._has_old_results and not is_retry
                 if not each.has_failed:
                     each.on_restart()
                     del self.calls[slot]
@@ -337,6 +341,10 @@ async def once(
         with answers_of(run.task_id).asking_as(slot):
             try:
                 result = await start(_noting_counters(config, drawn))
+            except Exception:
+                for each in earlier:
+                    each.precedes_failure = True
+                raise
             finally:
                 # Another answer would repeat an at-most-once tool, even one that has failed.
                 if started and not repeats_failure:

@@ -113,7 +113,7 @@ class DurableSession(agents.SessionABC):
     async def get_items(self, limit: int | None = None, *, wrapper: _Wrapper = None) -> Any:
         items = await self._call("get_items", wrapper, limit)
         if in_workflow() and limit != 0:
-            _ends()[self.session_id] = list(items)
+            _ends()[self.session_id] = copy.deepcopy(items)
         return items
 
     async def add_items(self, items: list[agents.TResponseInputItem], *, wrapper: _Wrapper = None) -> None:
@@ -133,7 +133,8 @@ class DurableSession(agents.SessionABC):
 
     async def _write(self, items: list[Any], end: list[Any] | None, wrapper: _Wrapper) -> list[Any]:
         keys = _keys(items)
-        if end is not None and current_step().may_be_duplicate:
+        # A read may have been limited, so it shows nothing if the session ends in the same way after this write.
+        if end is not None and current_step().may_be_duplicate and (end + items)[-len(end) :] != end:
             # A crash may have come between this write and its record.
             stored = await self._plain("get_items", wrapper, len(end + items))
             if stored == end + items:

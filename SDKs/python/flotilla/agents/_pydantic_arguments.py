@@ -3,6 +3,7 @@
 Only a step can build a dynamic toolset. So workflow code has the model's JSON for its tools, without types or defaults.
 """
 
+import dataclasses
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
@@ -22,7 +23,7 @@ _HOOKS = ("after_tool_validate", "before_tool_execute", "wrap_tool_execute")
 _require_approval, _call_dynamic = ApprovalRequiredToolset.call_tool, DynamicToolset.call_tool
 _validate = _toolset.run_args_validator
 
-#: The rules for approval around the running call, which the step of a dynamic tool applies.
+#: The rules for approval around the running call, which the step of a dynamic tool applies to validated arguments.
 _rules: ContextVar[tuple[Callable[[Any, Any], bool], ...]] = ContextVar("flotilla.approval_rules", default=())
 #: In the step of a dynamic tool: its name, and the arguments that workflow code has had.
 raw_call: ContextVar[tuple[str, object] | None] = ContextVar("flotilla.raw_call", default=None)
@@ -52,16 +53,27 @@ def _has_own_wrapper(toolset: object) -> bool:
     )
 
 
-async def _require_approval_in_step(self: Any, name: str, arguments: Any, ctx: RunContext[Any], tool: Any) -> Any:
+async def _require_approval_again(self: Any, name: str, arguments: Any, ctx: RunContext[Any], tool: Any) -> Any:
     if not in_workflow() or ctx.tool_call_approved:
         return await _require_approval(self, name, arguments, ctx, tool)
 
-    def rule(own: RunContext[Any], arguments: Any) -> bool:
+    def rule(own: RunContext[Any], validated: Any) -> bool:
         # The delegate of an inline tool inherits this rule.
-        return own.run_id == ctx.run_id and bool(self.approval_required_func(own, tool.tool_def, arguments))
+        if own.run_id != ctx.run_id or (has_decided and validated == arguments):
+            return False
+        # A rule that counts has counted this call already.
+        deps = unchangeable(own.deps, "", "")[0] if has_decided else own.deps
+        own = dataclasses.replace(own, tool_name=ctx.tool_name, deps=deps)
+        return bool(self.approval_required_func(own, tool.tool_def, validated))
 
-    # The application's wrapper may act before the step, or in its place.
-    if (not _is_dynamic(tool) or _has_own_wrapper(self.wrapped)) and rule(ctx, arguments):
+    try:
+        is_required, has_decided = self.approval_required_func(ctx, tool.tool_def, arguments), True
+    except Exception:
+        # The rule may expect a class or a default. The application's wrapper may act in place of the step.
+        if not _is_dynamic(tool) or _has_own_wrapper(self.wrapped):
+            raise
+        is_required = has_decided = False
+    if is_required:
         raise ApprovalRequired
     outer = _rules.get()
     _rules.set((*outer, rule))
@@ -108,6 +120,6 @@ async def _validate_unchanged(tool: Any, arguments: dict[str, Any], ctx: RunCont
 
 def install() -> None:
     """Sets the hooks."""
-    setattr(ApprovalRequiredToolset, "call_tool", _require_approval_in_step)  # noqa: B010
+    setattr(ApprovalRequiredToolset, "call_tool", _require_approval_again)  # noqa: B010
     setattr(DynamicToolset, "call_tool", _call_checked)  # noqa: B010
     vars(_base)["run_args_validator"] = vars(_toolset)["run_args_validator"] = _validate_unchanged

@@ -114,9 +114,14 @@ class Folder {
   }
 
   awakeable(event) {
-    // The wait of an approval has a row of its own.
-    const kind = shortName(event.name) === event.name ? "awakeable" : "internal";
-    this.end(this.row(kind, event.name, event.occurrence, event.at, keyOf("created", event)), event.at, { note: "created" });
+    this.end(this.row("awakeable", event.name, event.occurrence, event.at, keyOf("created", event)), event.at, { note: "created" });
+  }
+
+  /// An approval needs no row for its creation if its wait has one.
+  hideCreations() {
+    const approvals = [...this.rows.values()].filter((row) => row.kind === "awakeable" && shortName(row.name) !== row.name);
+    const waits = new Set(approvals.map((row) => row.name));
+    for (const row of approvals) if (waits.has(`${row.name}#${row.occurrence}`)) row.kind = "internal";
   }
 
   /// Adds the calls that have no event yet.
@@ -142,6 +147,7 @@ export function fold({ run, events, isWhole }) {
   const folder = new Folder(run, events);
   for (const event of events) folder[event.kind]?.(event);
   if (isWhole) folder.addOpen(run);
+  folder.hideCreations();
   const top = [];
   for (const row of [...folder.rows.values()].sort((a, b) => a.from - b.from)) {
     const [key, own] = inHandler(row.name);
