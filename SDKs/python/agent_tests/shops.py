@@ -1,6 +1,7 @@
 """The same agent in each framework, and ways to run it. Imports are late, because a node process needs only one."""
 
 import asyncio
+import collections
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
@@ -106,6 +107,26 @@ async def replayed_in_reverse(ask: Ask, *scripts: str) -> Any:
                     await run.resume()
                 await flotilla.agents.answer(run, request.id, request.arguments != "denied")
         return await run.result()
+
+
+@contextlib.asynccontextmanager
+async def deployed(before: Any, after: Any, body: Any) -> AsyncIterator[flotilla.Run[Any]]:
+    """Runs `body` with its settings and a function to await. During that wait, a replay gets other settings."""
+    settings = collections.UserDict(before)
+
+    @flotilla.workflow
+    async def flow() -> list:
+        return await body(settings, lambda: flotilla.agents.approval("deploy"))
+
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        run = await node.start(flow)
+        (request,) = await events_of(run, flotilla.agents.ApprovalRequest, 1)
+        await run.pause()
+        settings.update(after)
+        await run.resume()
+        with contextlib.suppress(flotilla.WrongState):
+            await flotilla.agents.answer(run, request.id, True)
+        yield run
 
 
 async def refusal_of(ask: Ask, script: str = "") -> str:

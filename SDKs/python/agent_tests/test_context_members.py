@@ -15,7 +15,7 @@ from pydantic_ai import ModelMessage, RunContext
 import flotilla
 import test_openai_agents as runners
 import test_pydantic_ai as typed
-from flotilla import openai_agents
+from flotilla import _encoding, openai_agents
 from flotilla.agents._writers import access_of
 from shops import SHOPS, echo, result_of
 from test_context import Basket, asker
@@ -36,6 +36,11 @@ class Stats:
 
     def __post_init__(self) -> None:
         self.total = sum(self.counts.values())
+
+
+class Line:
+    def __init__(self, inner: object = None) -> None:
+        self.inner, self.is_refunded = inner, False
 
 
 def tree() -> Any:
@@ -331,3 +336,19 @@ async def test_a_helper_may_keep_a_list_of_its_context_on_first_use() -> None:
 
     ask = asker("openai-agents", act, 1)
     assert await result_of(shop) == ["0", "0"]
+
+
+@pytest.mark.parametrize("holder", [lambda line: [line], lambda line: {"a": [line]}, lambda line: Line(line)])
+async def test_the_log_names_a_change_of_a_plain_object_inside_a_member(holder, caplog) -> None:
+    async def act(basket: Basket, number: int) -> None:
+        lines[0].is_refunded = True
+
+    async def shop(_: str) -> None:
+        (basket := Basket()).client = holder(lines[0])
+        await ask(basket)
+
+    lines, ask = [Line()], asker("openai-agents", act, 1)
+    _encoding.warn.cache_clear()
+    await result_of(shop)
+    assert "a replay will lack that" in caplog.text
+    caplog.clear()

@@ -3,6 +3,7 @@
 import asyncio
 import dataclasses
 import threading
+import time
 
 import agents
 import pydantic_ai
@@ -11,7 +12,7 @@ import pytest
 import flotilla
 import test_openai_agents as runners
 import test_pydantic_ai as typed
-from flotilla import _encoding, openai_agents
+from flotilla import _attempts, _encoding, openai_agents
 from flotilla.agents import ToolCall, _left_threads
 from shops import SHOPS, events_of, result_of
 
@@ -159,3 +160,33 @@ async def test_the_log_names_a_tool_whose_thread_may_change_the_context_too_late
         is_released.set()
     assert "has left a thread running" in caplog.text
     caplog.clear()
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_an_interrupted_tool_keeps_its_result_for_a_retry(name):
+    def charge() -> str:
+        charges.append("A1")
+        attempt, deadline = _attempts.current.get(), time.monotonic() + 20
+        while errors or (len(charges) == 1 and not attempt.is_aborted and time.monotonic() < deadline):
+            time.sleep(0.01)
+        return "charged"
+
+    @flotilla.step
+    async def flaky() -> None:
+        while not charges:
+            await asyncio.sleep(0.01)
+        if errors:
+            raise errors.pop()
+
+    @flotilla.workflow
+    async def shop() -> str:
+        return (await asyncio.gather(flaky(), ask("charge")))[1]
+
+    charges, errors, ask = [], [ConnectionError()], SHOPS[name](charge)
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        run = await node.start(shop)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        assert await run.result() == "Done: charged"
+    assert charges == ["A1"]

@@ -1,12 +1,14 @@
 """Requests for approval that a failure withdraws, or that a deploy changes."""
 
 import asyncio
+import time
 
 import pytest
 
 import flotilla
+from flotilla import _attempts
 from flotilla.agents import ApprovalAnswer, ApprovalRequest, answer, approval
-from shops import events_of, reason_for_pause
+from shops import events_of, pydantic_shop, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -117,3 +119,37 @@ async def test_a_redone_step_may_lead_to_a_request_before_a_recorded_one():
         await answer(run, second.id, True)
         await run.result()
     assert second.arguments == {"orders": ["a"]}
+
+
+async def test_a_request_after_a_retry_does_not_take_the_record_of_a_failed_tools_event():
+    async def stock() -> None:
+        while not begun:
+            await asyncio.sleep(0.01)
+        if errors:
+            raise errors.pop()
+
+    @flotilla.step
+    def lookup() -> None:
+        begun.append(attempt := _attempts.current.get())
+        deadline = time.monotonic() + 20
+        while not attempt.is_aborted and time.monotonic() < deadline:
+            time.sleep(0.01)
+
+    async def refund() -> bool:
+        await lookup()
+        return bool(await approval("pay"))
+
+    @flotilla.workflow
+    async def shop() -> bool:
+        return (await asyncio.gather(ask("stock"), refund()))[1]
+
+    begun, errors, ask = [], [ConnectionError()], pydantic_shop(stock)
+    async with asyncio.timeout(10), flotilla.Node([shop], memory=True) as node:
+        run = await node.start(shop)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        (request,) = await events_of(run, ApprovalRequest, 1)
+        await answer(run, request.id, True)
+        assert await run.result()
+        assert [each.approved for each in await events_of(run, ApprovalAnswer)] == [True]

@@ -50,10 +50,10 @@ from .agents._context import own_context, unchangeable
 from .agents._decisions import decisions
 from .agents._outputs import with_defaults
 from .agents._pydantic_backend import Backend, Denied, call_of, identity_of
+from .agents._pydantic_ids import run_id
 from .agents._pydantic_outputs import Processing, output_functions, processing
 from .agents._pydantic_steps import detached, is_cut, step_checks, tool_usage, unchangeable_messages
 from .agents._pydantic_toolsets import function_of
-from .agents._replay import stable_id
 from .agents._retries import check_finish, for_model, unfinished
 from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
 
@@ -311,8 +311,8 @@ class Durability(durable.BaseDurabilityCapability[Any]):
 
     # IDs and time
 
-    def get_default_run_id(self) -> str | None:
-        return str(stable_id("agent run")) if in_workflow() else None
+    async def _get_default_run_id_for_inputs(self, get_inputs: Any) -> str | None:
+        return await run_id(self.name, get_inputs()) if in_workflow() else None
 
     def get_default_conversation_id(self, run_id: str) -> str | None:
         return durable.conversation_id_from_run_id(run_id) if in_workflow() else None

@@ -19,7 +19,7 @@ from ._agent_runs import enclosing_origin, noting, origin, proceed
 from ._context_locks import Access, access
 from ._decisions import decisions
 from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, events, recordable
-from ._replay import count, digest
+from ._replay import count, digest, retried_failures
 from ._withdrawals import announcing_withdrawal, emit_in_step
 
 _DENIED = "The tool call was denied."
@@ -117,7 +117,9 @@ async def _replaces_another(name: str, arguments: str) -> bool:
 
 async def _request(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
     async def emit(event: Event) -> None:
-        await (emit_in_step(f"{event.type}:{id}", event) if is_replacement else events.emit(event))
+        # After an operator's retry, the history has the events of a failed tool, which this execution lacks.
+        is_shifted = await decisions().fixed(step := f"{event.type}:{id}", is_replacement or bool(retried_failures()))
+        await (emit_in_step(step, event) if is_shifted else events.emit(event))
 
     shown = recordable(arguments)
     # The encoding sorts sets.

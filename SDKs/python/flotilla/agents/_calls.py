@@ -162,12 +162,6 @@ def as_plain_call(name: str, arguments: object) -> contextlib.AbstractContextMan
     return noting_call(name, arguments)
 
 
-def mark_blocking() -> None:
-    """In the step of a `def` tool: a cancellation waits for its result, although a framework runs the thread."""
-    if (attempt := _attempts.current.get()) is not None:
-        attempt.is_blocking = True
-
-
 def _refuse_nested(name: str) -> None:
     refuse_in_step(f"at-most-once step '{name}' could repeat", "give its tool at_most_once=True or inline=True")
 
@@ -389,6 +383,9 @@ async def call_tool(
     async def announced() -> Any:
         if show:
             await events.emit(call)
+        if is_blocking and not options.inline and (attempt := _attempts.current.get()) is not None:
+            # A cancellation then waits for the result, although a framework runs the thread.
+            attempt.is_blocking = True
         with watching_captures(call.name, closure):
             result = await body()
         if show and (shown := show(result)):

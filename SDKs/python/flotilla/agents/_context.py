@@ -28,7 +28,7 @@ from ._bases import note_change, on_current_base, relative_to, undone
 from ._globals import global_members
 from ._helpers import rebound, refers_to, release_copies
 from ._merges import MISSING, Merge, conflict
-from ._outlines import exact_data, is_opaque, outline
+from ._outlines import exact_data, is_opaque, outline, plain_objects
 from ._replay import local, retried_failures
 from ._set_fields import lost_set_fields, with_set_fields
 from ._untyped import behaves_alike, from_classes, with_classes
@@ -74,6 +74,8 @@ def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> d
                 inner = {f"{name}.{key}": each for key, each in public_members(item).items() if id(each) not in copies}
                 parts = inner if is_opaque(item) else {name: item}
                 data |= {path: outline(each) for path, each in parts.items() if not is_opaque(each)}
+                objects = [each for each in plain_objects(item) if each is not item and id(each) not in copies]
+                data[name] = data.get(name, "") + outline([*map(public_members, objects)])
     return data
 
 

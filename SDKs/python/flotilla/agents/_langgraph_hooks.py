@@ -24,7 +24,7 @@ from langchain_core.runnables.config import ensure_config, var_child_runnable_co
 from langchain_core.tracers.context import _configure_hooks, register_configure_hook
 from langgraph._internal._runnable import RunnableSeq
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
-from langgraph.pregel import Pregel, _algo, _retry
+from langgraph.pregel import Pregel, _algo, _retry, _runner
 from langgraph.pregel._loop import AsyncPregelLoop, PregelLoop
 from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
@@ -39,7 +39,7 @@ from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
 from ._langgraph_answers import answers_of
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
-from ._langgraph_interrupts import interrupt_ids
+from ._langgraph_interrupts import interrupt_ids, thread_of
 from ._langgraph_nodes import check_end, has_idle_timeout, note_start
 from ._langgraph_repeats import (
     RUNTIME,
@@ -54,6 +54,7 @@ from ._langgraph_repeats import (
     running_node,
 )
 from ._langgraph_saver import Saver, requests_of, withdraw
+from ._langgraph_sends import keep_order
 from ._replay import stable_id
 
 #: The key in the metadata of wrapped models and tools.
@@ -134,7 +135,7 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
         (failed_tasks().add if has_failed else failed_tasks().discard)(task.id)
         if isinstance(exception, GraphInterrupt):
             answers_of(task.id).note_interrupt(task.writes, exception)
-            interrupt_ids().note(task.input, exception.args[0])
+            interrupt_ids().note(thread_of(task.config), task.input, exception.args[0])
         else:
             withdraw(requests_of(task.config), task.id)
     _commit(self, task, exception)
@@ -163,7 +164,7 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
         refuse("a replay would skip the nodes that this graph has cached; compile it without a cache")
     if in_workflow() and isinstance(self.input, Command) and (answers := self.input.resume) is not None:
         if isinstance(answers, dict):
-            interrupt_ids().check(answers)
+            interrupt_ids().check(thread_of(self.config), answers)
         if self.checkpointer and not self.is_nested:
             _check_resumable(self.checkpointer, self.checkpoint_config)
     if in_workflow():
@@ -209,6 +210,14 @@ async def _stream_node(self: RunnableSeq, input: Any, config: Any = None, **kwar
         async with contextlib.aclosing(inner):
             async for part in inner:
                 yield part
+
+
+async def _run_in_order(task: Any, *args: Any, **kwargs: Any) -> Any:
+    run: Any = _retry.arun_with_retry
+    result = await run(task, *args, **kwargs)
+    if in_workflow():
+        await keep_order(task)
+    return result
 
 
 async def _run_timed_noted(task: Any, config: Any, timeout: Any, *args: Any, **kwargs: Any) -> Any:
@@ -341,6 +350,7 @@ def install() -> None:
     Pregel.abulk_update_state = _update_seeded  # type: ignore[method-assign]
     vars(importlib.import_module("langgraph.pregel._loop"))["prepare_node_error_handler_task"] = _prepare_own_handler
     _langgraph_chains.install()
+    vars(_runner)["arun_with_retry"] = _run_in_order
     vars(_retry).update(_should_retry_on=_should_retry_checked, time=_Overlay(time, monotonic=_monotonic))
     vars(_retry).update(_reset_interrupt_counter=_prepare_retry_checked, _arun_with_timeout=_run_timed_noted)
     # Other stores do I/O, which is refused anyway.

@@ -10,9 +10,11 @@ from langchain_core.messages import BaseMessage
 from langchain_core.tools.base import _get_runnable_config_param
 from langgraph.prebuilt import ToolRuntime
 
-from .._encoding import warn
+from .._decoding import parse
+from .._encoding import encode, warn
 from ._aliases import parts_of
 from ._context import encoded_members, public_members
+from ._langgraph_arguments import without_message_ids
 from ._replay import digest, local
 
 #: The hashes of values, by their source and their key. That of a conversation follows its length.
@@ -22,6 +24,7 @@ _ALL = frozenset({"state", "context", "config"})
 #: LangGraph counts these again when it resumes.
 _MANAGED = ("remaining_steps", "is_last_step")
 _MESSAGES_MAX = 4
+_DIGITS = 10
 
 
 def _used(function: Any, runtimes: list[str]) -> set[str]:
@@ -68,6 +71,25 @@ def _latest(messages: Any) -> object:
 def has_messages(value: object) -> bool:
     """Whether a value is a conversation."""
     return isinstance(value, list) and any(isinstance(each, BaseMessage) for each in value[:1])
+
+
+def members_of(input: object) -> dict[str, Any]:
+    """Returns those of a node's input."""
+    parts = None if has_messages(input) else parts_of(input)
+    return {str(name): item for name, item in (parts or {"": input}).items()}
+
+
+def _unordered(plain: object) -> object:
+    """A list may come from a set."""
+    if isinstance(plain, dict):
+        return {key: _unordered(item) for key, item in plain.items()}
+    return sorted(digest(_unordered(each)) for each in plain) if isinstance(plain, list) else plain
+
+
+def digest_of_member(item: object) -> str:
+    """Stands for a member of a node's input, also in another process."""
+    data = encode(_latest(item)) if has_messages(item) else encoded_members({"": item}).get("", b"null")
+    return digest(_unordered(without_message_ids(parse(data))))[:_DIGITS]
 
 
 @dataclasses.dataclass

@@ -1,9 +1,10 @@
-"""Records what an answer to an interrupt refers to: its ID, and the calls of a review.
+"""Records what an answer to an interrupt refers to: its ID, its node's input, its value, and the calls of a review.
 
 IDs derive from step numbers, which shift if a deploy adds a node or middleware.
 """
 
 from collections.abc import Iterable
+from typing import Any
 
 from langchain_core.messages import AIMessage
 from langgraph.types import Interrupt
@@ -11,6 +12,7 @@ from langgraph.types import Interrupt
 from .._execution import required
 from ._calls import refuse
 from ._decisions import decisions
+from ._langgraph_inputs import digest_of_member, members_of
 from ._replay import digest, local
 
 
@@ -29,36 +31,65 @@ def _made_calls(state: object) -> str:
     return digest(next((each.tool_calls for each in answers), None))
 
 
+def _subject(state: object, interrupt: Interrupt) -> list[str]:
+    """Returns the digests of its node's input and of its value."""
+    members = {name: digest_of_member(item) for name, item in members_of(state).items()}
+    return [digest(members), digest_of_member(interrupt.value)]
+
+
 class InterruptIDs:
     """The IDs of one execution, and those that the first execution had in their place."""
 
     def __init__(self) -> None:
-        self._own: set[str] = set()
-        self._first: set[str] = set()
-        self._unrecorded: list[tuple[str, Interrupt]] = []
+        #: Both have the threads of the IDs.
+        self._own: dict[str, str] = {}
+        self._first: dict[str, str] = {}
+        self._unrecorded: list[tuple[str, list[str], Interrupt]] = []
+        #: The digests of the inputs and values that have differed from their record, and those of the records.
+        self._changed, self._former = set[str](), set[str]()
 
-    def note(self, state: object, interrupts: Iterable[Interrupt]) -> None:
+    def note(self, thread: str, state: object, interrupts: Iterable[Interrupt]) -> None:
         """Takes those of a node, and its input."""
         new = [each for each in interrupts if each.id not in self._own]
-        self._own.update(each.id for each in new)
-        self._unrecorded += [(_made_calls(state), each) for each in new]
+        self._own.update((each.id, thread) for each in new)
+        self._unrecorded += [(_made_calls(state), _subject(state, each), each) for each in new]
 
     async def record(self) -> None:
         """Precedes each output of a graph, which may show an ID to a user."""
         while self._unrecorded:
-            made, own = self._unrecorded.pop(0)
-            self._first.add(await decisions().fixed("interrupt", own.id))
+            made, subject, own = self._unrecorded.pop(0)
+            first, thread = await decisions().fixed("interrupt", [own.id, self._own[own.id]])
+            self._first[first] = thread
             if (calls := _reviewed(own.value)) and await decisions().fixed(f"review {made}", calls) != calls:
                 required("a graph").doubt(
                     "a review now covers other tool calls than those that its reviewer has seen; "
                     "finish this run on the former code, or fork it from the model request that made the calls"
                 )
+            self._compare(subject, await decisions().fixed(f"subject {digest([self._own[own.id], own.id])}", subject))
 
-    def check(self, answered: Iterable[str]) -> None:
-        """LangGraph would drop an answer to an ID that it does not know."""
+    def _compare(self, subject: list[str], recorded: list[str]) -> None:
+        """A deploy may edit either the input or the value, but not to that of another interrupt."""
+        changes = [(new, old) for new, old in zip(subject, recorded, strict=True) if new != old]
+        self._changed.update(new for new, _ in changes)
+        self._former.update(old for _, old in changes)
+        if len(changes) == len(subject) or (changes and self._changed & self._former):
+            required("a graph").doubt(
+                "an interrupt has another value or input than when it was shown, so its answer could be meant for "
+                "another one; look for a deploy, a clock, a random value or a loop over a set"
+            )
+
+    def check(self, thread: str, answered: Iterable[str]) -> None:
+        """LangGraph would drop an answer to an ID that it does not know in this thread."""
         for each in answered:
-            if each in self._first and each not in self._own:
-                refuse(f"a deploy has changed the ID of interrupt '{each}'; finish this run on the former code")
+            if each in self._first and (each not in self._own or self._first[each] == thread != self._own[each]):
+                refuse(
+                    f"a deploy or the order of a set has changed the ID of interrupt '{each}'; "
+                    "finish this run on the former code"
+                )
+
+
+def thread_of(config: Any) -> str:
+    return digest(str(config["configurable"].get("thread_id")))
 
 
 def interrupt_ids() -> InterruptIDs:

@@ -31,7 +31,6 @@ from ._calls import (
     check_no_options,
     check_plain_call,
     is_in_agent_step,
-    mark_blocking,
     refuse,
     refuse_in_step,
 )
@@ -172,11 +171,9 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
 
     async def arun(self: BaseTool, tool_input: Any, *args: Any, **kwargs: Any) -> Any:
         def execute(input: object, **changes: object) -> Any:
-            if is_blocking and is_in_workflow and not options.inline:
-                mark_blocking()
             return base.arun(self, input, *args, **kwargs | changes)
 
-        if not (is_in_workflow := in_workflow()):
+        if not in_workflow():
             check_options()
             with as_plain_call(self.name, _given(self, tool_input)):
                 return await execute(tool_input)

@@ -49,7 +49,6 @@ from ._calls import (
     call_tool,
     check_plain_call,
     is_guarded,
-    mark_blocking,
     refuse,
 )
 from ._context import own_context
@@ -260,8 +259,6 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         usage = _ToolUsage(ctx.usage)
 
         async def invoke() -> dict[str, Any]:
-            if is_blocking:
-                mark_blocking()
             own = copy.copy(ctx)
             own.usage, own.context = usage.for_attempt(), own_context.get()
             # A policy for approvals has parsed these, and the attempts would share them.

@@ -20,7 +20,7 @@ from pydantic import BaseModel, SecretStr
 
 from .._differences import is_data
 from .._equal_values import SCALARS
-from ._aliases import parts_of
+from ._aliases import attributes_of, parts_of
 
 _BUFFERS = (io.StringIO, io.BytesIO, array.array)
 _SEQUENCES = (list, tuple, set, frozenset, collections.deque)
@@ -73,6 +73,26 @@ def is_opaque(value: object) -> bool:
     """Whether an outline shows nothing of a value but its class."""
     is_container = isinstance(value, (*_BUFFERS, *_SEQUENCES, dict)) or parts_of(value) is not None
     return not is_container and _leaf(value) is type(value)
+
+
+def plain_objects(value: object) -> list[object]:
+    """Returns the first objects of the application's plain classes in a value. An outline has only their classes."""
+    found, pending, seen = [], [value], {id(value)}
+    for holder in pending:
+        if is_opaque(holder):
+            module = sys.modules.get(type(holder).__module__)
+            is_standard = type(holder).__module__.partition(".")[0] in sys.stdlib_module_names
+            if is_standard or "-packages/" in str(getattr(module, "__file__", "")):
+                continue
+            found.append(holder)
+            parts: Any = [item for name, item in attributes_of(holder).items() if not name.startswith("_")]
+        else:
+            parts = holder if isinstance(holder, _SEQUENCES) else (parts_of(holder) or {}).values()
+        for part in itertools.islice(parts, _PARTS_MAX):
+            if type(part) not in SCALARS and id(part) not in seen and len(seen) < _PARTS_MAX:
+                seen.add(id(part))
+                pending.append(part)
+    return found
 
 
 def outline(value: object) -> str:

@@ -41,6 +41,7 @@ from ._events import ToolCall
 from ._left_threads import await_threads
 from ._outputs import argument_defaults, restored
 from ._pydantic_arguments import raw_call
+from ._pydantic_ids import check_run_id
 from ._pydantic_mcp import note_tool
 from ._pydantic_results import returned, typed, with_base64, with_type
 from ._pydantic_sessions import current_sessions, relisted
@@ -262,6 +263,7 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             outcome = with_type(None if kind == "dynamic" else function, outcome)
             return outcome | ({_RELISTS: True} if changed else {})
 
+        check_run_id(ctx.run_id)
         usage = ToolUsage(ctx)
         call = await _admitted(name, ctx, "step", access_of(function := self.functions.get(name), ctx.deps))
         if call.name != name and not self.tools.get(call.name, options).inline:

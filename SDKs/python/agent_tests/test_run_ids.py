@@ -1,0 +1,53 @@
+"""The IDs of pydantic-ai's runs and conversations, under which tools may keep their data."""
+
+import asyncio
+
+import pytest
+from pydantic_ai import RunContext, Tool
+
+import flotilla
+from shops import deployed, reason_for_pause
+from test_pydantic_ai import shop
+
+pytestmark = pytest.mark.flotilla
+
+
+def identify(ctx: RunContext) -> str:
+    return f"{ctx.run_id} {ctx.conversation_id}"
+
+
+async def keeps_ids(settings, wait):
+    """Returns whether each agent has the IDs that its tool has recorded."""
+
+    async def check(customer):
+        result = await agent.run(f"identify;{customer}{settings.get('tone', '')}", deps=customer)
+        return f"{result.run_id} {result.conversation_id}" in result.output
+
+    with flotilla.allow_io():
+        agent = shop(tools=[identify, *(Tool(lambda: "", name=each) for each in ("ann", "bob", "cy"))])
+    checks = await asyncio.gather(*map(check, settings["customers"]))
+    await wait()
+    return checks
+
+
+@pytest.mark.parametrize("after", [{"customers": ["ann", "bob"]}, {"tone": " "}])
+async def test_an_agent_keeps_its_ids_in_another_order_or_with_an_edited_prompt(after):
+    async with deployed({"customers": ["bob", "ann"]}, after, keeps_ids) as run:
+        assert await run.result() == [True, True]
+
+
+async def test_a_run_pauses_if_an_added_agent_takes_the_ids_of_another():
+    async with deployed({"customers": ["bob", "ann"]}, {"customers": ["cy", "bob", "ann"]}, keeps_ids) as run:
+        assert "the ID of another" in await reason_for_pause(run)
+
+
+async def test_a_fork_keeps_the_ids_of_an_agent_that_has_begun():
+    @flotilla.workflow
+    async def chat() -> str:
+        return (await agent.run("identify")).output
+
+    agent = shop(tools=[identify])
+    async with flotilla.Node([chat], memory=True) as node:
+        first = await (run := await node.start(chat)).result()
+        assert await (await run.fork("tool:identify")).result() == first
+        assert await (await node.start(chat)).result() != first
