@@ -27,7 +27,7 @@ from flotilla import _encoding, langgraph, openai_agents
 from flotilla.agents._retries import check_finish
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import call_of
-from shops import refusal_of, result_of, started
+from shops import SHOPS, refusal_of, result_of, started
 from test_pydantic_ai import output, refund, shop
 
 pytestmark = pytest.mark.flotilla
@@ -218,3 +218,11 @@ async def test_the_log_names_a_failed_tool_that_loses_its_enqueued_message(caplo
         await result_of(output(shop(tools=[look])), "look")
     assert "tool 'look' has raised an error, and loses" in caplog.text
     caplog.clear()
+
+
+async def test_a_bare_nan_reaches_the_model_of_pydantic_ai_as_it_does_outside_a_workflow():
+    def ratio() -> float:
+        return float("nan")
+
+    ask = SHOPS["pydantic-ai"](ratio)
+    assert await result_of(ask, "ratio") == await ask("ratio") == "Done: null"

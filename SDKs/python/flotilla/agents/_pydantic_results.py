@@ -4,6 +4,7 @@ import base64
 import contextlib
 import dataclasses
 import functools
+import math
 import re
 import typing
 from contextvars import ContextVar
@@ -58,6 +59,9 @@ def _as_model_reads(result: object, plain: Any) -> object:
     """Gives the JSON of a result the aliases and the base64 that pydantic-ai would send."""
     if isinstance(result, messages.ToolReturn):
         return plain | {"return_value": _as_model_reads(result.return_value, plain["return_value"])}
+    if isinstance(result, float) and not math.isfinite(result):
+        # None would become an empty text.
+        return "null"
     has_files = any(messages.is_multi_modal_content(part) for _, part in walk([result]))
     # A toolset around the function may have changed its result.
     if has_files or to_jsonable_python(with_base64(result), by_alias=False) != plain:
