@@ -7,7 +7,6 @@ import pytest
 from langgraph.graph import START, StateGraph
 from langgraph.types import Command, Send, interrupt
 
-from flotilla import _encoding
 from flotilla.langgraph import checkpointer
 from shops import deployed, echo, reason_for_pause
 from test_langgraph import THREAD, chat
@@ -57,29 +56,41 @@ async def test_an_answer_stays_with_its_branch_in_another_order(how, edit):
         assert await run.result() == ["ann"]
 
 
+async def test_an_answer_stays_with_its_branch_if_another_is_added():
+    async with deployed({"customers": CUSTOMERS}, {"customers": ["al", *CUSTOMERS]}, reviews()) as run:
+        assert await run.result() == ["ann"]
+
+
 @pytest.mark.parametrize("left", [["ann", "bob"], ["bob"]])
-async def test_a_run_pauses_if_a_branch_is_missing(left):
+async def test_a_run_pauses_if_an_answered_branch_is_removed(left):
     async with deployed({"customers": CUSTOMERS}, {"customers": left}, reviews()) as run:
-        assert "lacks a branch" in await reason_for_pause(run)
+        assert "the ID of interrupt" in await reason_for_pause(run)
 
 
-async def test_edited_requests_of_branches_in_another_order_keep_their_answers(server):
-    async def body(settings, wait):
-        async def draft(state):
-            return {
-                "results": [[state["customer"], (await chat().ainvoke(state["customer"] + settings["tone"])).content]]
-            }
+async def letters(settings, wait):
+    """Returns the letters by customer of the first execution, and those of the replay."""
 
-        results = (await fan_out(draft, settings).ainvoke({"results": []}, THREAD))["results"]
-        first = await echo(results)
-        await wait()
-        return [first, results]
+    async def draft(state):
+        return {"results": [(await chat().ainvoke(state["customer"] + settings["tone"])).content]}
 
+    results = (await fan_out(draft, settings).ainvoke({"results": []}, THREAD))["results"]
+    first = await echo(own := dict(zip(settings["customers"], results, strict=True)))
+    await wait()
+    return [first, own]
+
+
+@pytest.mark.parametrize("after", [{"customers": sorted(CUSTOMERS)}, {"tone": ", politely"}])
+async def test_branches_keep_their_answers_in_another_order_or_with_edited_requests(after, server):
     server.replies = [({"content": f"letter {number}"}, "stop") for number in range(3)]
-    after = {"customers": sorted(CUSTOMERS), "tone": ", politely"}
-    async with deployed({"customers": CUSTOMERS, "tone": ""}, after, body) as run:
+    async with deployed({"customers": CUSTOMERS, "tone": ""}, after, letters) as run:
         first, replayed = await run.result()
     assert first == replayed
+
+
+async def test_a_run_pauses_if_an_edited_request_would_get_the_answer_of_another_branch():
+    after = {"customers": sorted(CUSTOMERS), "tone": ", politely"}
+    async with deployed({"customers": CUSTOMERS, "tone": ""}, after, letters) as run:
+        assert "another branch" in await reason_for_pause(run)
 
 
 async def test_a_run_pauses_if_an_interrupt_has_another_input_and_another_value():
@@ -92,18 +103,6 @@ async def test_a_run_pauses_if_an_interrupt_has_another_input_and_another_value(
 
     async with deployed({"customer": "ann"}, {"customer": "bob"}, body) as run:
         assert "another value" in await reason_for_pause(run)
-
-
-async def test_the_log_names_a_fan_out_whose_branches_have_all_changed(caplog):
-    async def body(settings, wait):
-        await fan_out(lambda _: None, settings).ainvoke({"results": []}, THREAD)
-        return [bool(await wait())]
-
-    _encoding.warn.cache_clear()
-    async with deployed({"customers": ["a", "b"]}, {"customers": ["c", "d"]}, body) as run:
-        await run.result()
-    assert "match by their order" in caplog.text
-    caplog.clear()
 
 
 async def test_a_run_pauses_if_an_answer_names_the_interrupt_of_another_thread():

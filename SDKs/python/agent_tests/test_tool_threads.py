@@ -190,3 +190,21 @@ async def test_an_interrupted_tool_keeps_its_result_for_a_retry(name):
         await run.retry()
         assert await run.result() == "Done: charged"
     assert charges == ["A1"]
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_the_timeout_of_an_attempt_does_not_wait_for_the_tools_thread(name, caplog):
+    def slow() -> bool:
+        attempts.append(None)
+        return is_released.wait(5) if len(attempts) == 1 else not ended
+
+    def watched() -> bool:
+        result = slow()
+        ended.append(None)
+        is_released.set()
+        return result
+
+    attempts, ended, is_released = [], [], threading.Event()
+    ask = SHOPS[name](watched, retry=flotilla.Retry(2, delay=0.01, attempt_timeout=0.2))
+    assert (await result_of(ask, "watched")).lower() == "done: true"
+    caplog.clear()

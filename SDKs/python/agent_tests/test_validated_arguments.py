@@ -2,6 +2,7 @@
 
 import collections
 import decimal
+import enum
 
 import pytest
 from pydantic import BaseModel
@@ -176,3 +177,20 @@ async def test_that_rule_may_count_parallel_calls_in_a_variable_of_the_workflow(
         await answer(run, request.id, False)
         assert await run.result(timeout=30) == [60, 61]
     assert ledger == [60]
+
+
+class Mode(enum.StrEnum):
+    DELETE = "delete"
+
+
+async def test_that_rule_gets_an_enum_although_it_equals_its_json(server):
+    def act(mode: Mode) -> None:
+        ledger.append(mode)
+
+    server.replies = [(call_of("act", '{"mode": "delete"}'), "")]
+    toolset = dynamic(act).approval_required(lambda ctx, definition, arguments: arguments["mode"] is Mode.DELETE)
+    async with started(output(shop(toolsets=[toolset]))) as run:
+        (request,) = await events_of(run, ApprovalRequest, 1)
+        await answer(run, request.id, False)
+        await run.result(timeout=30)
+    assert ledger == []

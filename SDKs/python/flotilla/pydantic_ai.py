@@ -42,7 +42,7 @@ from .agents import (
     _pydantic_toolsets,
     text_writer,
 )
-from .agents._agent_runs import agent_run
+from .agents._agent_runs import agent_run, current_agent
 from .agents._approvals import approve
 from .agents._calls import Options, as_plain_call, check_plain_call, record, refuse
 from .agents._connections import guard_connections
@@ -73,6 +73,8 @@ def _clock() -> datetime:
 class _Waiter(durable.ExternalEventWaiter):
     async def wait(self, name: str, *, ask: Callable[[str], Awaitable[Any]], timeout: timedelta | None) -> Any:
         await decisions().move_on()
+        # Another agent's wait must not take this one's answer.
+        name += f":{run.response_id}" if (run := current_agent()) and run.response_id else ""
         event = await awakeable(name, timeout=timeout)
         answer = await record(f"{name}.ask", lambda: detached(lambda: ask(event.token)), Options())
         try:
@@ -321,7 +323,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         return _clock if in_workflow() else None
 
     async def get_run_start_time(self, run_id: str) -> datetime | None:
-        return await now("agent") if in_workflow() else None
+        return await now(f"agent:{run_id}") if in_workflow() else None
 
 
 def _tool_options(ctx: RunContext[Any]) -> Mapping[str, Options]:

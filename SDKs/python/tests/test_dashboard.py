@@ -203,7 +203,7 @@ def test_an_approval_is_shown_as_one_wait(node: BlockingNode, page: Browser) -> 
     page.sees("The call has no arguments.", ".waits")
     page.sees("approval:first", ".name")
     assert page.texts(".waits h2") == ["Waiting for approval of second"]
-    names = [name.strip() for name in page.texts(".name") if "approval" in name]
+    names = [name.strip() for name in page.texts(".name") if "approval:" in name]
     assert names == ["awakeable approval:first", "awakeable approval:second"]
     assert "approval:" not in "".join(page.texts("main dt, main table"))
 
@@ -214,7 +214,10 @@ def test_an_approval_without_an_answer_keeps_a_row(node: BlockingNode, page: Bro
     page.sees("A1", ".approval")
     run.terminate()
     page.sees("terminated", ".title")
-    assert [name.strip() for name in page.texts(".name") if "approval" in name] == ["awakeable approval:refund"]
+    assert [name.strip() for name in page.texts(".name") if "approval" in name] == [
+        "awakeable approval:refund",
+        "approval_request",
+    ]
 
 
 def test_parallel_approvals_are_each_answered_by_their_own_buttons(node: BlockingNode, page: Browser) -> None:

@@ -14,12 +14,13 @@ from .._messages import awakeable
 from .._records import checkpoint, uuid
 from .._runs import Run
 from .._session import path
+from .._shield import shield
 from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut
 from ._agent_runs import enclosing_origin, noting, origin, proceed
 from ._context_locks import Access, access
 from ._decisions import decisions
-from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, events, recordable
-from ._replay import count, digest, retried_failures
+from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, recordable
+from ._replay import count, digest
 from ._withdrawals import announcing_withdrawal, emit_in_step
 
 _DENIED = "The tool call was denied."
@@ -51,7 +52,7 @@ async def approval(
     proceed()
     with noting():
         await decisions().move_on()
-        origin.set(enclosing_origin())
+        origin.set(enclosing_origin() + call_id)
         return await _ask(name, arguments, call_id, timeout)
 
 
@@ -99,32 +100,29 @@ async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | N
         return await _request(name, arguments, call_id, timeout)
 
 
-async def _replaces_another(name: str, arguments: str) -> bool:
+async def _check_place(name: str, arguments: str) -> None:
     """Pauses the run if a new request takes the place of a recorded one. The recorded ones may change their order."""
     execution, own_place = required("an approval"), count(f"approval:{name}")
     now = execution.time()
     recorded, time = await decisions().fixed(f"approval:{name}", [arguments, now])
     if await decisions().fixed(f"approval:{name}:{arguments}", own_place) != own_place or recorded == arguments:
-        return False
+        return
     # A call that an operator's retry has redone may lead to a new request, which comes later.
     if now <= time:
         execution.doubt(
             f"approval '{name}' has other arguments than its recorded request, so the answer to that one would not "
             "count; look for a deploy, a clock, a random value or a loop over a set"
         )
-    return True
 
 
 async def _request(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
     async def emit(event: Event) -> None:
-        # After an operator's retry, the history has the events of a failed tool, which this execution lacks.
-        is_shifted = await decisions().fixed(step := f"{event.type}:{id}", is_replacement or bool(retried_failures()))
-        await (emit_in_step(step, event) if is_shifted else events.emit(event))
+        await shield(emit_in_step(f"{event.type}:{id}", event))
 
     shown = recordable(arguments)
     # The encoding sorts sets.
     own = digest([origin.get(), parse(encode(shown))])
-    is_replacement = await _replaces_another(name, own)
+    await _check_place(name, own)
     # Some providers reuse the IDs of calls, and a late answer must not approve another call.
     id = (await uuid(f"approval:{name}:{own}")).hex
     decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)

@@ -61,10 +61,11 @@ class Decisions:
         self._granted = collections.defaultdict[str, list[Any]](list)
         # A replay would get parallel replies in one turn, and the first execution in several.
         self._lock = asyncio.Lock()
+        self.latest_response = ""
 
     def expect(self, calls: Collection[ToolCall], response_id: str) -> None:
         """Takes the calls of a response."""
-        run = owner()
+        run, self.latest_response = owner(), response_id
         self._open += [_Open(call, digest([response_id, call]), run, has_siblings=len(calls) > 1) for call in calls]
         if run is not None:
             run.on_end = functools.partial(self._end, run)

@@ -24,7 +24,7 @@ from langchain_core.runnables.config import ensure_config, var_child_runnable_co
 from langchain_core.tracers.context import _configure_hooks, register_configure_hook
 from langgraph._internal._runnable import RunnableSeq
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
-from langgraph.pregel import Pregel, _algo, _retry, _runner
+from langgraph.pregel import Pregel, _algo, _retry
 from langgraph.pregel._loop import AsyncPregelLoop, PregelLoop
 from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
@@ -33,7 +33,7 @@ from langgraph.types import Command
 from .. import _attempts, _loop
 from .._execution import in_workflow, running
 from ..errors import WrongState
-from . import _langgraph_chains
+from . import _langgraph_chains, _langgraph_sends
 from ._agent_runs import AgentRun, ends_agent, proceed
 from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
@@ -54,7 +54,6 @@ from ._langgraph_repeats import (
     running_node,
 )
 from ._langgraph_saver import Saver, requests_of, withdraw
-from ._langgraph_sends import keep_order
 from ._replay import stable_id
 
 #: The key in the metadata of wrapped models and tools.
@@ -147,6 +146,12 @@ def _check_resumable(saver: Any, config: Any) -> None:
         raise WrongState("this thread has no interrupt to resume; answer an interrupt before continue_as_new")
 
 
+def _check_checkpoint(saver: Any, config: Any) -> None:
+    """IDs count the checkpoints of all threads. LangGraph would start the graph with an empty state."""
+    if (id := config["configurable"].get("checkpoint_id")) and saver.get_tuple(config) is None:
+        refuse(f"this thread lacks checkpoint '{id}'; its ID changes if a deploy or a set changes what runs before it")
+
+
 _leave_loop = PregelLoop._suppress_interrupt
 
 
@@ -167,6 +172,8 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
             interrupt_ids().check(thread_of(self.config), answers)
         if self.checkpointer and not self.is_nested:
             _check_resumable(self.checkpointer, self.checkpoint_config)
+    if in_workflow() and self.checkpointer and not self.is_nested:
+        _check_checkpoint(self.checkpointer, self.checkpoint_config)
     if in_workflow():
         await record_seed()
         # A workflow closes an abandoned stream only at its end, which is too late to save the thread.
@@ -210,14 +217,6 @@ async def _stream_node(self: RunnableSeq, input: Any, config: Any = None, **kwar
         async with contextlib.aclosing(inner):
             async for part in inner:
                 yield part
-
-
-async def _run_in_order(task: Any, *args: Any, **kwargs: Any) -> Any:
-    run: Any = _retry.arun_with_retry
-    result = await run(task, *args, **kwargs)
-    if in_workflow():
-        await keep_order(task)
-    return result
 
 
 async def _run_timed_noted(task: Any, config: Any, timeout: Any, *args: Any, **kwargs: Any) -> Any:
@@ -350,7 +349,7 @@ def install() -> None:
     Pregel.abulk_update_state = _update_seeded  # type: ignore[method-assign]
     vars(importlib.import_module("langgraph.pregel._loop"))["prepare_node_error_handler_task"] = _prepare_own_handler
     _langgraph_chains.install()
-    vars(_runner)["arun_with_retry"] = _run_in_order
+    _langgraph_sends.install()
     vars(_retry).update(_should_retry_on=_should_retry_checked, time=_Overlay(time, monotonic=_monotonic))
     vars(_retry).update(_reset_interrupt_counter=_prepare_retry_checked, _arun_with_timeout=_run_timed_noted)
     # Other stores do I/O, which is refused anyway.

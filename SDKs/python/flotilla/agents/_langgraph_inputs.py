@@ -24,7 +24,6 @@ _ALL = frozenset({"state", "context", "config"})
 #: LangGraph counts these again when it resumes.
 _MANAGED = ("remaining_steps", "is_last_step")
 _MESSAGES_MAX = 4
-_DIGITS = 10
 
 
 def _used(function: Any, runtimes: list[str]) -> set[str]:
@@ -83,13 +82,16 @@ def _unordered(plain: object) -> object:
     """A list may come from a set."""
     if isinstance(plain, dict):
         return {key: _unordered(item) for key, item in plain.items()}
-    return sorted(digest(_unordered(each)) for each in plain) if isinstance(plain, list) else plain
+    if not isinstance(plain, list):
+        return plain
+    # Floats are rather a vector, which may be long.
+    return plain if plain and type(plain[0]) is float else sorted(map(_unordered, plain), key=repr)
 
 
 def digest_of_member(item: object) -> str:
     """Stands for a member of a node's input, also in another process."""
     data = encode(_latest(item)) if has_messages(item) else encoded_members({"": item}).get("", b"null")
-    return digest(_unordered(without_message_ids(parse(data))))[:_DIGITS]
+    return digest(_unordered(without_message_ids(parse(data))))
 
 
 @dataclasses.dataclass

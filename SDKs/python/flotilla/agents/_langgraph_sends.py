@@ -1,24 +1,22 @@
-"""Keeps the branches of a fan-out in their first order, although a replay runs its router again.
+"""Identifies the branches of a fan-out by their inputs, because a replay may send them in another order.
 
-The IDs of a branch's interrupts derive from its position, and its edited model requests match by order.
+LangGraph derives the IDs of their tasks and interrupts from their positions.
 """
 
 import collections
+from collections.abc import Sequence
 from typing import Any
 
+from langgraph._internal._constants import TASKS
+from langgraph.pregel import _algo
 from langgraph.types import Send
 
-from .._encoding import warn
-from .._execution import required
-from ._decisions import decisions
+from .._execution import in_workflow
+from ._calls import known_branches
 from ._langgraph_inputs import digest_of_member, members_of
-from ._replay import retried_failures
+from ._replay import digest, local
 
-_MEMBERS_MAX = 8
-_NODE = "$node"
-
-#: The digests that each branch has for a member of its input.
-_Columns = dict[str, list[str]]
+_prepare: Any = _algo.prepare_push_task_send
 
 
 def _is_tool_call(input: object) -> bool:
@@ -27,54 +25,56 @@ def _is_tool_call(input: object) -> bool:
     return isinstance(first, dict) and (first.get("type") == "tool_call" or "tool_call" in first)
 
 
-def _column(inputs: list[dict[str, Any]], name: str) -> list[str]:
-    """Branches often share a large member."""
-    items = [each.get(name) for each in inputs]
-    digests = {key: digest_of_member(item) for key, item in {id(item): item for item in items}.items()}
-    return [digests[id(item)] for item in items]
+def _marks(inputs: list[dict[str, Any]]) -> list[str]:
+    """Uses the first member that tells all branches apart, so that a deploy may edit the others."""
+    columns = []
+    for name in dict.fromkeys(name for each in inputs for name in each):
+        # Branches often share a large member.
+        if len({id(each.get(name)) for each in inputs}) > 1:
+            column = [digest_of_member(each.get(name)) for each in inputs]
+            if len({*column}) == len(inputs):
+                return column
+            columns += [column] if len({*column}) > 1 else []
+    marks, seen = [], collections.Counter[str]()
+    for place in range(len(inputs)):
+        seen[mark := digest([column[place] for column in columns])] += 1
+        marks.append(f"{mark} {seen[mark]}")
+    return marks
 
 
-def _differences(inputs: list[dict[str, Any]]) -> _Columns:
-    """Returns the members that tell the branches apart."""
-    names = [name for name in inputs[0] if any(each.get(name) is not inputs[0][name] for each in inputs)]
-    columns = [(name, column) for name in names if len({*(column := _column(inputs, name))}) > 1]
-    return dict(columns[:_MEMBERS_MAX])
+def _marks_by_place(sends: Sequence[Any]) -> dict[int, str]:
+    places, marks = collections.defaultdict[str, list[int]](list), dict[int, str]()
+    for place, each in enumerate(sends):
+        if isinstance(each, Send) and not _is_tool_call(each.arg):
+            places[each.node].append(place)
+    for group in places.values():
+        marks.update(zip(group, _marks([members_of(sends[place].arg) for place in group]), strict=True))
+    known_branches().update(marks.values())
+    return marks
 
 
-def _first_order(node: str, inputs: list[dict[str, Any]], own: _Columns, recorded: _Columns) -> list[int]:
-    """Returns the branches' places in their recorded order. New ones come last."""
-    own = {name: own.get(name) or _column(inputs, name) for name in recorded}
-    # A deploy, a clock or a random value changes a member in all branches.
-    names = [name for name in recorded if not {*recorded[name]}.isdisjoint(own[name])]
-    if not names:
-        if recorded and not retried_failures():
-            warn(f"all branches that node '{node}' sends have other inputs in a replay, so they match by their order")
-        return [*range(len(inputs))]
-    places = collections.defaultdict[object, collections.deque[int]](collections.deque)
-    for place, marks in enumerate(zip(*(own[name] for name in names), strict=True)):
-        places[marks].append(place)
-    former = [*zip(*(recorded[name] for name in names), strict=True)]
-    order = [places[marks].popleft() for marks in former if places[marks]]
-    if len(order) < len(former):
-        # The work that an operator's retry has redone may lead to other branches.
-        if not retried_failures():
-            required("a graph").doubt(
-                f"the fan-out of node '{node}' lacks a branch that it has had, so another one could get the answers "
-                "to that one's interrupts; look for a deploy, a clock, a random value or the numbering of a set"
-            )
-        return [*range(len(inputs))]
-    return order + sorted({*range(len(inputs))} - {*order})
+def _marks_by_task() -> dict[str, str]:
+    return local("marks of tasks", dict)
 
 
-async def keep_order(task: Any) -> None:
-    """Follows a node that has returned, and precedes the commit of its writes."""
-    slots = [slot for slot, (_, item) in enumerate(task.writes) if isinstance(item, Send)]
-    writes = [*task.writes]
-    sends = [writes[slot][1] for slot in slots]
-    if all(_is_tool_call(each.arg) for each in sends):
-        return
-    inputs = [{_NODE: each.node} | members_of(each.arg) for each in sends]
-    recorded = await decisions().fixed(f"fan-out:{task.name}", own := _differences(inputs))
-    if recorded != own:
-        for slot, place in zip(slots, _first_order(task.name, inputs, own, recorded), strict=True):
-            task.writes[slot] = writes[slots[place]]
+def _prepare_marked(path: Any, checksum: Any, *, task_id_func: Any, **others: Any) -> Any:
+    def task_id(checkpoint: bytes, *parts: str) -> Any:
+        # A node may change its input, and must keep its ID when it resumes.
+        marks = local(("marks", checkpoint), lambda: _marks_by_place(others["channels"][TASKS].get()))
+        if (mark := marks.get(path[1])) is None:
+            return task_id_func(checkpoint, *parts)
+        _marks_by_task()[id := task_id_func(checkpoint, *parts[:-1], mark)] = mark
+        return id
+
+    return _prepare(path, checksum, task_id_func=task_id if in_workflow() else task_id_func, **others)
+
+
+def branches_of(config: Any) -> list[str]:
+    """Returns the marks of the branches around a node."""
+    tasks = [each.rpartition(":")[2] for each in config["metadata"].get("langgraph_checkpoint_ns", "").split("|")]
+    return [mark for each in tasks if (mark := _marks_by_task().get(each))]
+
+
+def install() -> None:
+    """Sets the hook."""
+    vars(_algo)["prepare_push_task_send"] = _prepare_marked

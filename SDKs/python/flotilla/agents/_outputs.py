@@ -12,7 +12,7 @@ from .._differences import is_data, walk
 from ._aliases import parts_of
 from ._calls import refuse
 from ._decisions import decisions
-from ._replay import digest
+from ._replay import digest, retried_failures
 
 #: Routes into a value, and the snapshots that belong there.
 Defaults = list[tuple[list[Any], Any]]
@@ -38,7 +38,10 @@ async def defaults_of(value: object, given: object, label: object = None) -> Def
             fields[".".join(each for each in route if isinstance(each, str))].append((route, snapshot))
     fixed: Defaults = []
     for name, own in fields.items():
-        fixed += await decisions().fixed(digest([label, given, name]), own)
+        key, response = digest([label, given, name]), decisions().latest_response
+        in_order = await decisions().fixed(key, own)
+        # Equal outputs may come in another order, and an operator's retry may add one.
+        fixed += await decisions().fixed(f"{key}:{response}", own if retried_failures() else in_order)
     return fixed
 
 

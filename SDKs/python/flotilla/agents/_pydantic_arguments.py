@@ -13,6 +13,7 @@ from pydantic_ai.capabilities import Hooks
 from pydantic_ai.durable_exec import _base, _toolset
 from pydantic_ai.toolsets import ApprovalRequiredToolset, CombinedToolset, DynamicToolset, WrapperToolset
 
+from .._differences import walk
 from .._encoding import warn
 from .._execution import in_workflow
 from ._calls import is_in_agent_step
@@ -33,6 +34,15 @@ def _is_dynamic(tool: Any) -> bool:
     while hasattr(tool, "source_tool"):
         tool = tool.source_tool
     return isinstance(tool, _toolset.DiscoveredDynamicTool)
+
+
+def _is_same(one: Any, other: Any) -> bool:
+    """An enum equals its plain value."""
+    return bool(one == other) and all(type(a) is type(b) for a, b in zip(_parts(one), _parts(other), strict=False))
+
+
+def _parts(value: object) -> list[object]:
+    return [part for _, part in sorted(walk(value), key=lambda each: repr(each[0]))]
 
 
 def _layers(toolset: Any) -> Iterator[object]:
@@ -59,7 +69,7 @@ async def _require_approval_again(self: Any, name: str, arguments: Any, ctx: Run
 
     def rule(own: RunContext[Any], validated: Any) -> bool:
         # The delegate of an inline tool inherits this rule.
-        if own.run_id != ctx.run_id or (has_decided and validated == arguments):
+        if own.run_id != ctx.run_id or (has_decided and _is_same(validated, arguments)):
             return False
         # A rule that counts has counted this call already.
         deps = unchangeable(own.deps, "", "")[0] if has_decided else own.deps
@@ -102,7 +112,7 @@ async def _call_checked(self: Any, name: str, arguments: Any, ctx: RunContext[An
         _rules.set(())
         if any(rule(ctx, arguments) for rule in rules):
             raise ApprovalRequired
-        if raw[1] != arguments and _has_hooks(ctx):
+        if not _is_same(raw[1], arguments) and _has_hooks(ctx):
             warn(
                 f"hooks and wrappers get the arguments of dynamic tool '{raw[0]}' as the model's JSON, without types "
                 "and defaults; if one of them guards that tool, check in the tool or in its args_validator instead"

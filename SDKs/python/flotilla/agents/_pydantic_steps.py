@@ -165,7 +165,9 @@ def is_def(function: Any) -> bool:
 
 async def _run_sync(function: Callable[..., Any], *args: Any, **options: Any) -> Any:
     """A tool with a slot does not wait for anyio's limit. It keeps anyio's thread, which `from_thread` needs."""
-    run = functools.partial(run_sync, **options | ({"limiter": anyio.CapacityLimiter(1)} if has_slot() else {}))
+    # The attempt decides whether its end waits for that thread.
+    own = {"limiter": anyio.CapacityLimiter(1), "abandon_on_cancel": True} if has_slot() else {}
+    run = functools.partial(run_sync, **options | own)
     if options.get("abandon_on_cancel") and tool_usage.get() is not None:
         return await watched(run, functools.partial(function, *args))
     return await run(function, *args)

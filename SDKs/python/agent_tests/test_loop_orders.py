@@ -1,0 +1,148 @@
+"""What belongs to one customer of a loop, if a replay visits them in another order."""
+
+import asyncio
+import uuid
+
+import agents
+import pydantic
+import pytest
+from langchain.agents import create_agent
+from langchain.agents.structured_output import ProviderStrategy
+from langgraph.graph import START, MessagesState, StateGraph
+from pydantic_ai import NativeOutput, Tool
+from pydantic_ai.capabilities import HandleDeferredToolCalls
+
+import flotilla
+import test_openai_agents as runners
+from flotilla import openai_agents
+from flotilla.agents import ApprovalRequest, answer, approval
+from flotilla.langgraph import checkpointer
+from flotilla.pydantic_ai import Durability
+from model_server import call_of
+from shops import deployed, echo, events_of, reason_for_pause
+from test_langgraph import chat
+from test_pydantic_ai import shop
+
+pytestmark = pytest.mark.flotilla
+BEFORE, AFTER = {"customers": ["bob", "ann"]}, {"customers": ["ann", "bob"]}
+
+
+def by_customer(ask):
+    """Returns a body that returns the results of the first execution, and those of the replay."""
+
+    async def body(settings, wait):
+        own = {each: await ask(each) for each in settings["customers"]}
+        first = await echo(dict(sorted(own.items())))
+        await wait()
+        return [first, own]
+
+    return body
+
+
+class Ticket(pydantic.BaseModel):
+    order: str
+    id: str = pydantic.Field(default_factory=lambda: uuid.uuid4().hex)
+
+
+@pytest.mark.parametrize("name", ["pydantic-ai", "openai-agents", "langgraph"])
+async def test_equal_outputs_keep_their_own_defaults(name, server):
+    async def ask(customer):
+        if name == "pydantic-ai":
+            return (await typed.run(customer)).output.id
+        if name == "openai-agents":
+            return (await openai_agents.run(runner, customer)).final_output.id
+        return (await graph.ainvoke({"messages": [("user", customer)]}))["structured_response"].id
+
+    agents.set_default_openai_api("chat_completions")
+    typed, runner = shop(output_type=NativeOutput(Ticket)), runners.shop(output_type=Ticket)
+    graph = create_agent(chat(), [], response_format=ProviderStrategy(Ticket))
+    server.replies = [({"content": '{"order": "A1"}'}, "stop")] * 2
+    async with deployed(BEFORE, AFTER, by_customer(ask)) as run:
+        first, replayed = await run.result()
+    assert first == replayed
+
+
+async def test_a_run_pauses_if_a_thread_lacks_the_checkpoint_to_continue_from():
+    def thread(name, **others):
+        return {"configurable": {"thread_id": name, **others}}
+
+    async def greet(customer):
+        await graph.ainvoke({"messages": [("user", customer)]}, thread(customer))
+        return (await graph.aget_state(thread(customer))).config["configurable"]["checkpoint_id"]
+
+    async def body(settings, wait):
+        first, _ = await by_customer(greet)(settings, wait)
+        return [len((await graph.ainvoke({"messages": []}, thread("ann", checkpoint_id=first["ann"])))["messages"])]
+
+    graph = StateGraph(MessagesState).add_node("rest", lambda _: None).add_edge(START, "rest").compile(checkpointer())
+    async with deployed(BEFORE, AFTER, body) as run:
+        assert "lacks checkpoint" in await reason_for_pause(run)
+
+
+async def reversed_after(ask, decide):
+    """Returns the results of a loop that is reversed after `decide` has answered both customers."""
+
+    @flotilla.workflow
+    async def loop() -> dict:
+        results = {each: await ask(each) for each in customers}
+        await approval("end")
+        return results
+
+    customers = ["bob", "ann"]
+    async with asyncio.timeout(15), flotilla.Node([loop], memory=True) as node:
+        await decide(run := await node.start(loop))
+        async for event in run.stream(flotilla.agents.events):
+            if isinstance(request := event.value, ApprovalRequest) and request.name == "end":
+                await run.pause()
+                customers.reverse()
+                await run.resume()
+                await answer(run, request.id, True)
+        return await run.result()
+
+
+async def test_equal_approvals_are_told_apart_by_their_call_ids(caplog):
+    async def ask(customer):
+        return bool(await approval("refund", {"amount": 50}, call_id=customer))
+
+    async def decide(run):
+        for count in 1, 2:
+            request = (await events_of(run, ApprovalRequest, count))[-1]
+            await answer(run, request.id, request.call_id == "bob")
+
+    assert await reversed_after(ask, decide) == {"bob": True, "ann": False}
+    # The engine warns of the other order.
+    caplog.clear()
+
+
+async def test_a_wait_for_a_token_belongs_to_its_response(server):
+    async def hand_out(ctx, requests, token):
+        await asked.put((token, requests.approvals[0].tool_call_id))
+
+    async def ask(customer):
+        return (await agent.run(customer)).all_messages()[2].parts[0].content
+
+    async def decide(run):
+        for is_approved in True, False:
+            token, call = await asked.get()
+            await run._session.resolve(token, {"approvals": {call: is_approved}})
+
+    asked, refund = asyncio.Queue(), Tool(lambda: "refunded", name="refund", requires_approval=True)
+    agent = shop(Durability(), HandleDeferredToolCalls(hand_out), tools=[refund])
+    server.replies = [(call_of("refund", "{}"), ""), ({"content": "done"}, "")] * 2
+    assert await reversed_after(ask, decide) == {"bob": "refunded", "ann": "The tool call was denied."}
+
+
+async def test_a_new_request_does_not_take_the_event_of_an_open_one(caplog):
+    @flotilla.workflow
+    async def loop() -> list:
+        return [bool(await approval(f"refund {each}")) for each in customers]
+
+    customers = ["bob", "ann"]
+    async with asyncio.timeout(10), flotilla.Node([loop], memory=True) as node:
+        await events_of(run := await node.start(loop), ApprovalRequest, 1)
+        await run.pause()
+        customers.reverse()
+        await run.resume()
+        requests = await events_of(run, ApprovalRequest, 2)
+        assert [each.name for each in requests] == ["refund bob", "refund ann"]
+    caplog.clear()
