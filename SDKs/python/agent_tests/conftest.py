@@ -37,7 +37,7 @@ def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Ite
     logged = [each.getMessage() for each in caplog.get_records("call") if each.name.startswith(("flotilla", "asyncio"))]
     expected = "(has|run) failed|paused|data in memory|for a call of tool|would get an answer|a review|other arguments"
     expected += "|after a retry|has taken the answer|recorded in another order|before it failed"
-    expected += "|answer of another branch|lacks checkpoint|an interrupt has another|the ID of (another|interrupt)"
+    expected += "|of another branch|lacks checkpoint|an interrupt has|the ID of (another|interrupt)"
     assert [line for line in logged if not re.search(expected, line)] == []
 
 

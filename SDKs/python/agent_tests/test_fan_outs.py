@@ -22,7 +22,10 @@ class State(TypedDict):
 
 def fan_out(node, settings, how="router"):
     def sends(_):
-        return [Send("branch", {"customer": each} | settings.get("extra", {})) for each in settings["customers"]]
+        return [
+            Send("branch", {"number": number, "tag": settings.get("tag", "") + each, "customer": each})
+            for number, each in enumerate(settings["customers"])
+        ]
 
     graph = StateGraph(State).add_node("branch", node)
     if how == "router":
@@ -50,21 +53,17 @@ def reviews(how="router"):
 
 
 @pytest.mark.parametrize("how", ["router", "command"])
-@pytest.mark.parametrize("edit", [{}, {"question": "Pay"}, {"extra": {"tier": 1}}])
-async def test_an_answer_stays_with_its_branch_in_another_order(how, edit):
-    async with deployed({"customers": CUSTOMERS}, {"customers": sorted(CUSTOMERS)} | edit, reviews(how)) as run:
+@pytest.mark.parametrize("edit", [{"question": "Pay"}, {"customers": [*CUSTOMERS, "al"]}, {"tag": "edited"}])
+async def test_an_answer_stays_with_its_branch_after_an_edit_that_keeps_the_order(how, edit):
+    async with deployed({"customers": CUSTOMERS, "tag": "first"}, edit, reviews(how)) as run:
         assert await run.result() == ["ann"]
 
 
-async def test_an_answer_stays_with_its_branch_if_another_is_added():
-    async with deployed({"customers": CUSTOMERS}, {"customers": ["al", *CUSTOMERS]}, reviews()) as run:
-        assert await run.result() == ["ann"]
-
-
-@pytest.mark.parametrize("left", [["ann", "bob"], ["bob"]])
-async def test_a_run_pauses_if_an_answered_branch_is_removed(left):
-    async with deployed({"customers": CUSTOMERS}, {"customers": left}, reviews()) as run:
-        assert "the ID of interrupt" in await reason_for_pause(run)
+@pytest.mark.parametrize("how", ["router", "command"])
+@pytest.mark.parametrize("customers", [sorted(CUSTOMERS), ["al", *CUSTOMERS], ["ann", "bob"], ["bob"]])
+async def test_a_run_pauses_if_an_interrupt_has_the_place_of_another_branch(how, customers):
+    async with deployed({"customers": CUSTOMERS}, {"customers": customers}, reviews(how)) as run:
+        assert "of another branch" in await reason_for_pause(run)
 
 
 async def letters(settings, wait):
@@ -88,7 +87,7 @@ async def test_branches_keep_their_answers_in_another_order_or_with_edited_reque
 
 
 async def test_a_run_pauses_if_an_edited_request_would_get_the_answer_of_another_branch():
-    after = {"customers": sorted(CUSTOMERS), "tone": ", politely"}
+    after = {"customers": sorted(CUSTOMERS), "tone": ", politely", "tag": "edited"}
     async with deployed({"customers": CUSTOMERS, "tone": ""}, after, letters) as run:
         assert "another branch" in await reason_for_pause(run)
 

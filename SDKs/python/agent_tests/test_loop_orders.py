@@ -62,7 +62,8 @@ async def test_equal_outputs_keep_their_own_defaults(name, server):
     assert first == replayed
 
 
-async def test_a_run_pauses_if_a_thread_lacks_the_checkpoint_to_continue_from():
+@pytest.mark.parametrize("method", ["ainvoke", "aupdate_state"])
+async def test_a_run_pauses_if_a_thread_lacks_the_checkpoint_to_continue_from(method):
     def thread(name, **others):
         return {"configurable": {"thread_id": name, **others}}
 
@@ -72,7 +73,9 @@ async def test_a_run_pauses_if_a_thread_lacks_the_checkpoint_to_continue_from():
 
     async def body(settings, wait):
         first, _ = await by_customer(greet)(settings, wait)
-        return [len((await graph.ainvoke({"messages": []}, thread("ann", checkpoint_id=first["ann"])))["messages"])]
+        config, update = thread("ann", checkpoint_id=first["ann"]), {"messages": []}
+        await (graph.ainvoke(update, config) if method == "ainvoke" else graph.aupdate_state(config, update))
+        return []
 
     graph = StateGraph(MessagesState).add_node("rest", lambda _: None).add_edge(START, "rest").compile(checkpointer())
     async with deployed(BEFORE, AFTER, body) as run:

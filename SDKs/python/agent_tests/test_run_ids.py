@@ -51,3 +51,15 @@ async def test_a_fork_keeps_the_ids_of_an_agent_that_has_begun():
         first = await (run := await node.start(chat)).result()
         assert await (await run.fork("tool:identify")).result() == first
         assert await (await node.start(chat)).result() != first
+
+
+async def test_a_timeout_holds_in_a_replay_although_the_application_draws_another_id():
+    async def body(settings, wait):
+        await agent.run("hello", timeout=60, run_id=settings["id"])
+        await wait()
+        return []
+
+    # A new start time would make the engine warn.
+    agent = shop()
+    async with deployed({"id": "first"}, {"id": "second"}, body) as run:
+        await run.result()

@@ -40,7 +40,7 @@ from .agents._calls import (
 from .agents._connections import guard_connections
 from .agents._langgraph_caches import DeferredCache, with_deferred_cache
 from .agents._langgraph_nodes import once
-from .agents._langgraph_sends import branches_of
+from .agents._langgraph_sends import Branches
 from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_answers, prepared
 from .agents._langgraph_tools import detach, durable_tool, extended
 from .agents._outputs import parsed
@@ -166,7 +166,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
             node = (own := ensure_config())["metadata"].get("langgraph_node")
             prompt, context = [detail, _langgraph_tools.settings_of(own)], _langgraph_tools.context_of(own)
             return await request_model(
-                request, options, node or "", identity, answered, _calls_in, prompt, context, branches_of(own)
+                request, options, node or "", identity, answered, _calls_in, prompt, context, Branches(own)
             )
 
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])

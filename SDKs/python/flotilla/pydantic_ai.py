@@ -36,6 +36,7 @@ from .agents import (
     MODEL_RETRY,
     _pydantic_arguments,
     _pydantic_backend,
+    _pydantic_ids,
     _pydantic_models,
     _pydantic_sessions,
     _pydantic_steps,
@@ -50,7 +51,6 @@ from .agents._context import own_context, unchangeable
 from .agents._decisions import decisions
 from .agents._outputs import with_defaults
 from .agents._pydantic_backend import Backend, Denied, call_of, identity_of
-from .agents._pydantic_ids import run_id
 from .agents._pydantic_outputs import Processing, output_functions, processing
 from .agents._pydantic_steps import detached, is_cut, step_checks, tool_usage, unchangeable_messages
 from .agents._pydantic_toolsets import function_of
@@ -314,7 +314,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
     # IDs and time
 
     async def _get_default_run_id_for_inputs(self, get_inputs: Any) -> str | None:
-        return await run_id(self.name, get_inputs()) if in_workflow() else None
+        return await _pydantic_ids.run_id(self.name, get_inputs()) if in_workflow() else None
 
     def get_default_conversation_id(self, run_id: str) -> str | None:
         return durable.conversation_id_from_run_id(run_id) if in_workflow() else None
@@ -323,7 +323,9 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         return _clock if in_workflow() else None
 
     async def get_run_start_time(self, run_id: str) -> datetime | None:
-        return await now(f"agent:{run_id}") if in_workflow() else None
+        if not in_workflow():
+            return None
+        return await now(f"agent:{run_id}" if _pydantic_ids.is_recorded(run_id) else "agent")
 
 
 def _tool_options(ctx: RunContext[Any]) -> Mapping[str, Options]:

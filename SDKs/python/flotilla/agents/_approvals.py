@@ -10,7 +10,7 @@ from .._blocking import BlockingRun
 from .._decoding import parse
 from .._encoding import Duration, encode, seconds
 from .._execution import required, running
-from .._messages import awakeable
+from .._messages import Awakeable, awakeable
 from .._records import checkpoint, uuid
 from .._runs import Run
 from .._session import path
@@ -52,7 +52,7 @@ async def approval(
     proceed()
     with noting():
         await decisions().move_on()
-        origin.set(enclosing_origin() + call_id)
+        origin.set(enclosing_origin() + (call_id := str(call_id or "")))
         return await _ask(name, arguments, call_id, timeout)
 
 
@@ -115,6 +115,16 @@ async def _check_place(name: str, arguments: str) -> None:
         )
 
 
+async def _outcome(id: str, decision: Awakeable[bool]) -> ApprovalAnswer:
+    try:
+        approved = await decision.result()
+    except Rejected as error:
+        return ApprovalAnswer(id, False, error.failure.message if error.failure else _DENIED)
+    except TimedOut:
+        return ApprovalAnswer(id, False, "The tool call was not approved in time.")
+    return ApprovalAnswer(id, approved, "" if approved else _DENIED)
+
+
 async def _request(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
     async def emit(event: Event) -> None:
         await shield(emit_in_step(f"{event.type}:{id}", event))
@@ -128,14 +138,14 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
     decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
     await checkpoint(f"approval:{id}", decision.token)
     await emit(request := ApprovalRequest(id, call_id, name, shown, decision.token))
+    outcome = None
     try:
         async with announcing_withdrawal(request):
-            approved = await decision.result()
-        outcome = ApprovalAnswer(id, approved, "" if approved else _DENIED)
-    except Rejected as error:
-        outcome = ApprovalAnswer(id, False, error.failure.message if error.failure else _DENIED)
-    except TimedOut:
-        outcome = ApprovalAnswer(id, False, "The tool call was not approved in time.")
+            outcome = await _outcome(id, decision)
+    except asyncio.CancelledError:
+        if outcome is not None and (execution := running()) and not execution.is_over:
+            await emit(outcome)
+        raise
     except RunCancelled:
         if (execution := running()) and not execution.is_over:
             # An operator's retry can undo the cancellation of a task, but not that of the run.

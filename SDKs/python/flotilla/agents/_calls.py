@@ -38,7 +38,7 @@ from ._events import ToolCall, ToolResult, events, has_large_number, recordable,
 from ._left_threads import watching_threads
 from ._outlines import outline
 from ._overtaken import Turn
-from ._replay import digest, local, settled
+from ._replay import digest, settled
 from ._retries import retry_after
 from ._tool_threads import thread_slot
 
@@ -62,6 +62,16 @@ class Usage(Protocol):
 
     def add(self, recorded: Any) -> None:
         """Adds that to the run's usage."""
+
+
+class Branches(Protocol):
+    """Those of the fan-outs around a request."""
+
+    def marks(self) -> object:
+        """Returns the JSON that identifies them."""
+
+    def replace_others(self, recorded: Any) -> bool:
+        """Whether that belongs to other ones."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -220,11 +230,6 @@ def _named(asker: str) -> str:
     return f"'{asker}'" if asker else "code outside a named agent or node"
 
 
-def known_branches() -> set[str]:
-    """Returns what identifies the branches of this execution's fan-outs."""
-    return local("branches", set)
-
-
 async def request_model(
     body: Body,
     options: Options,
@@ -234,12 +239,11 @@ async def request_model(
     calls_in: Callable[[Any], list[ToolCall]],
     prompt: object,
     context: object,
-    branches: Collection[str] = (),
+    branches: Branches | None = None,
 ) -> Any:
     """Records a model request of an agent or a node, unless that has to end.
 
     The request holds the results of the `answered` call IDs. `prompt` has what a deploy may edit, such as the model.
-    `branches` identifies those of the fan-outs around it.
     """
 
     async def request() -> Any:
@@ -249,9 +253,10 @@ async def request_model(
             "id": secrets.token_hex(4),
             "asker": asker,
             "place": [own, place],
-        } | ({"branches": [*branches]} if branches else {})
+        } | ({"branches": marks} if marks else {})
 
     proceed()
+    marks = branches and branches.marks()
     calls = await decisions().move_on(answered)
     own = digest([asker, identity, calls, enclosing_origin()])
     # The keys of answered calls are unique.
@@ -269,7 +274,7 @@ async def request_model(
             f"a model request of {_named(asker)} would get an answer that was recorded for "
             f"{_named(recorded['asker'])}, which is right only if that agent or node was renamed"
         )
-    if recorded["place"][0] != own and known_branches() & {*recorded.get("branches", ())} - {*branches}:
+    if recorded["place"][0] != own and branches and branches.replace_others(recorded.get("branches", [])):
         required("an agent").doubt(
             f"a model request of {_named(asker)} has other messages, and would get the answer of another branch of "
             "its fan-out; send the branches in their first order, or restore the messages"

@@ -134,7 +134,7 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
         (failed_tasks().add if has_failed else failed_tasks().discard)(task.id)
         if isinstance(exception, GraphInterrupt):
             answers_of(task.id).note_interrupt(task.writes, exception)
-            interrupt_ids().note(thread_of(task.config), task.input, exception.args[0])
+            interrupt_ids().note(task.config, task.input, exception.args[0])
         else:
             withdraw(requests_of(task.config), task.id)
     _commit(self, task, exception)
@@ -241,10 +241,12 @@ def _defaults_checked(self: Any, config: Any, **kwargs: Any) -> Any:
 _update = Pregel.abulk_update_state
 
 
-async def _update_seeded(*args: Any, **kwargs: Any) -> Any:
+async def _update_seeded(self: Any, config: Any, *args: Any, **kwargs: Any) -> Any:
     if in_workflow():
+        if isinstance(self.checkpointer, Saver) and "configurable" in config:
+            _check_checkpoint(self.checkpointer, config)
         await record_seed()
-    return await _update(*args, **kwargs)
+    return await _update(self, config, *args, **kwargs)
 
 
 def _tick_checked(self: AsyncPregelLoop) -> bool:

@@ -13,6 +13,7 @@ from .._execution import required
 from ._calls import refuse
 from ._decisions import decisions
 from ._langgraph_inputs import digest_of_member, members_of
+from ._langgraph_sends import Branches
 from ._replay import digest, local
 
 
@@ -44,20 +45,20 @@ class InterruptIDs:
         #: Both have the threads of the IDs.
         self._own: dict[str, str] = {}
         self._first: dict[str, str] = {}
-        self._unrecorded: list[tuple[str, list[str], Interrupt]] = []
+        self._unrecorded: list[tuple[str, list[str], Branches, Interrupt]] = []
         #: The digests of the inputs and values that have differed from their record, and those of the records.
         self._changed, self._former = set[str](), set[str]()
 
-    def note(self, thread: str, state: object, interrupts: Iterable[Interrupt]) -> None:
+    def note(self, config: Any, state: object, interrupts: Iterable[Interrupt]) -> None:
         """Takes those of a node, and its input."""
         new = [each for each in interrupts if each.id not in self._own]
-        self._own.update((each.id, thread) for each in new)
-        self._unrecorded += [(_made_calls(state), _subject(state, each), each) for each in new]
+        self._own.update((each.id, thread_of(config)) for each in new)
+        self._unrecorded += [(_made_calls(state), _subject(state, each), Branches(config), each) for each in new]
 
     async def record(self) -> None:
         """Precedes each output of a graph, which may show an ID to a user."""
         while self._unrecorded:
-            made, subject, own = self._unrecorded.pop(0)
+            made, subject, branches, own = self._unrecorded.pop(0)
             first, thread = await decisions().fixed("interrupt", [own.id, self._own[own.id]])
             self._first[first] = thread
             if (calls := _reviewed(own.value)) and await decisions().fixed(f"review {made}", calls) != calls:
@@ -65,7 +66,14 @@ class InterruptIDs:
                     "a review now covers other tool calls than those that its reviewer has seen; "
                     "finish this run on the former code, or fork it from the model request that made the calls"
                 )
-            self._compare(subject, await decisions().fixed(f"subject {digest([self._own[own.id], own.id])}", subject))
+            key = f"subject {digest([self._own[own.id], own.id])}"
+            recorded, marks = await decisions().fixed(key, [subject, branches.marks()])
+            if branches.replace_others(marks):
+                required("a graph").doubt(
+                    "an interrupt has the ID that one of another branch has had, and would get its answer; "
+                    "send the same branches in their first order, which a set does not keep"
+                )
+            self._compare(subject, recorded)
 
     def _compare(self, subject: list[str], recorded: list[str]) -> None:
         """A deploy may edit either the input or the value, but not to that of another interrupt."""

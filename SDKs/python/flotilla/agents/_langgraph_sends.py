@@ -1,9 +1,9 @@
-"""Identifies the branches of a fan-out by their inputs, because a replay may send them in another order.
+"""Notices that a replay has given a branch of a fan-out the place of another, as a router over a set does.
 
-LangGraph derives the IDs of their tasks and interrupts from their positions.
+The IDs of a branch's interrupts derive from its position, and its edited model requests match by order.
 """
 
-import collections
+import functools
 from collections.abc import Sequence
 from typing import Any
 
@@ -12,11 +12,14 @@ from langgraph.pregel import _algo
 from langgraph.types import Send
 
 from .._execution import in_workflow
-from ._calls import known_branches
 from ._langgraph_inputs import digest_of_member, members_of
-from ._replay import digest, local
+from ._replay import local
 
+_MEMBERS_MAX = 4
 _prepare: Any = _algo.prepare_push_task_send
+
+#: For each fan-out around a node: its size, and the digests of the members that tell its branch from all others.
+Marks = list[list[Any]]
 
 
 def _is_tool_call(input: object) -> bool:
@@ -25,56 +28,61 @@ def _is_tool_call(input: object) -> bool:
     return isinstance(first, dict) and (first.get("type") == "tool_call" or "tool_call" in first)
 
 
-def _marks(inputs: list[dict[str, Any]]) -> list[str]:
-    """Uses the first member that tells all branches apart, so that a deploy may edit the others."""
-    columns = []
-    for name in dict.fromkeys(name for each in inputs for name in each):
+class _FanOut:
+    def __init__(self, sends: Sequence[Any]) -> None:
+        self.inputs = [members_of(each.arg) if isinstance(each, Send) else {} for each in sends]
+        self._columns: dict[str, list[str]] = {}
+
+    def column(self, name: str) -> list[str]:
+        """Returns the digest of a member in each branch."""
+        if name not in self._columns:
+            self._columns[name] = [digest_of_member(each.get(name)) for each in self.inputs]
+        return self._columns[name]
+
+    @functools.cached_property
+    def names(self) -> list[str]:
+        names = dict.fromkeys(name for each in self.inputs for name in each)
         # Branches often share a large member.
-        if len({id(each.get(name)) for each in inputs}) > 1:
-            column = [digest_of_member(each.get(name)) for each in inputs]
-            if len({*column}) == len(inputs):
-                return column
-            columns += [column] if len({*column}) > 1 else []
-    marks, seen = [], collections.Counter[str]()
-    for place in range(len(inputs)):
-        seen[mark := digest([column[place] for column in columns])] += 1
-        marks.append(f"{mark} {seen[mark]}")
-    return marks
+        own = [name for name in names if len({id(each.get(name)) for each in self.inputs}) == len(self.inputs) > 1]
+        return [name for name in own if len({*self.column(name)}) == len(self.inputs)][:_MEMBERS_MAX]
 
 
-def _marks_by_place(sends: Sequence[Any]) -> dict[int, str]:
-    places, marks = collections.defaultdict[str, list[int]](list), dict[int, str]()
-    for place, each in enumerate(sends):
-        if isinstance(each, Send) and not _is_tool_call(each.arg):
-            places[each.node].append(place)
-    for group in places.values():
-        marks.update(zip(group, _marks([members_of(sends[place].arg) for place in group]), strict=True))
-    known_branches().update(marks.values())
-    return marks
+def _branches() -> dict[str, tuple[_FanOut, int]]:
+    """Returns the fan-outs and the places of tasks by their IDs."""
+    return local("branches", dict)
 
 
-def _marks_by_task() -> dict[str, str]:
-    return local("marks of tasks", dict)
+def _prepare_noted(path: Any, checksum: Any, **others: Any) -> Any:
+    task = _prepare(path, checksum, **others)
+    if task is not None and in_workflow() and others["for_execution"] and not _is_tool_call(task.input):
+        sends = others["channels"][TASKS].get()
+        fan_out = local(("fan-out", others["checkpoint_id_bytes"]), lambda: _FanOut(sends))
+        _branches()[task.id] = fan_out, path[1]
+    return task
 
 
-def _prepare_marked(path: Any, checksum: Any, *, task_id_func: Any, **others: Any) -> Any:
-    def task_id(checkpoint: bytes, *parts: str) -> Any:
-        # A node may change its input, and must keep its ID when it resumes.
-        marks = local(("marks", checkpoint), lambda: _marks_by_place(others["channels"][TASKS].get()))
-        if (mark := marks.get(path[1])) is None:
-            return task_id_func(checkpoint, *parts)
-        _marks_by_task()[id := task_id_func(checkpoint, *parts[:-1], mark)] = mark
-        return id
+class Branches:
+    """Those around a node."""
 
-    return _prepare(path, checksum, task_id_func=task_id if in_workflow() else task_id_func, **others)
+    def __init__(self, config: Any) -> None:
+        tasks = [each.rpartition(":")[2] for each in config["metadata"].get("langgraph_checkpoint_ns", "").split("|")]
+        self._places = [_branches()[each] for each in tasks if each in _branches()]
 
+    def marks(self) -> Marks:
+        return [
+            [len(fan_out.inputs), {name: fan_out.column(name)[place] for name in fan_out.names}]
+            for fan_out, place in self._places
+        ]
 
-def branches_of(config: Any) -> list[str]:
-    """Returns the marks of the branches around a node."""
-    tasks = [each.rpartition(":")[2] for each in config["metadata"].get("langgraph_checkpoint_ns", "").split("|")]
-    return [mark for each in tasks if (mark := _marks_by_task().get(each))]
+    def replace_others(self, recorded: Marks) -> bool:
+        """Whether marks are those of other branches. A deploy, a clock or a random value may just have changed them."""
+        return any(
+            mark != (column := fan_out.column(name))[place] and (mark in column or size != len(column))
+            for (fan_out, place), (size, marks) in zip(self._places, recorded, strict=False)
+            for name, mark in marks.items()
+        )
 
 
 def install() -> None:
     """Sets the hook."""
-    vars(_algo)["prepare_push_task_send"] = _prepare_marked
+    vars(_algo)["prepare_push_task_send"] = _prepare_noted

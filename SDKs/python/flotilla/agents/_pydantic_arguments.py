@@ -6,6 +6,7 @@ Only a step can build a dynamic toolset. So workflow code has the model's JSON f
 import dataclasses
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
+from enum import Enum
 from typing import Any
 
 from pydantic_ai import ApprovalRequired, RunContext
@@ -38,11 +39,8 @@ def _is_dynamic(tool: Any) -> bool:
 
 def _is_same(one: Any, other: Any) -> bool:
     """An enum equals its plain value."""
-    return bool(one == other) and all(type(a) is type(b) for a, b in zip(_parts(one), _parts(other), strict=False))
-
-
-def _parts(value: object) -> list[object]:
-    return [part for _, part in sorted(walk(value), key=lambda each: repr(each[0]))]
+    enums = [sum(isinstance(part, Enum) for _, part in walk(each)) for each in (one, other)]
+    return bool(one == other) and enums[0] == enums[1]
 
 
 def _layers(toolset: Any) -> Iterator[object]:

@@ -28,6 +28,11 @@ async def run_id(agent: str, inputs: Any) -> str:
     return found
 
 
+def is_recorded(id: str) -> bool:
+    """The application's own ID may differ in each replay."""
+    return id in _uses()
+
+
 def check_run_id(id: str | None) -> None:
     """Precedes a tool's step."""
     if _uses()[id] > 1:
