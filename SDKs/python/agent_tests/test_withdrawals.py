@@ -7,7 +7,7 @@ import pytest
 
 import flotilla
 from flotilla import _attempts
-from flotilla.agents import ApprovalAnswer, ApprovalRequest, answer, approval
+from flotilla.agents import ApprovalAnswer, ApprovalRequest, Text, answer, approval, events
 from shops import events_of, pydantic_shop, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
@@ -121,7 +121,7 @@ async def test_a_redone_step_may_lead_to_a_request_before_a_recorded_one():
     assert second.arguments == {"orders": ["a"]}
 
 
-async def test_a_request_after_a_retry_does_not_take_the_record_of_a_failed_tools_event():
+async def test_no_event_after_a_retry_takes_the_record_of_a_failed_tools_event():
     async def stock() -> None:
         while not begun:
             await asyncio.sleep(0.01)
@@ -137,6 +137,7 @@ async def test_a_request_after_a_retry_does_not_take_the_record_of_a_failed_tool
 
     async def refund() -> bool:
         await lookup()
+        await events.emit(Text("Found."))
         return bool(await approval("pay"))
 
     @flotilla.workflow
@@ -153,3 +154,4 @@ async def test_a_request_after_a_retry_does_not_take_the_record_of_a_failed_tool
         await answer(run, request.id, True)
         assert await run.result()
         assert [each.approved for each in await events_of(run, ApprovalAnswer)] == [True]
+        assert Text("Found.") in await events_of(run, Text)

@@ -15,6 +15,7 @@ from .. import _attempts, _error_classes, _failures
 from .._encoding import warn
 from .._execution import required
 from .._nested_keys import NestedCall, nested_call, noting_call
+from .._shield import shield
 from .._steps import Retry, Step, step
 from ..errors import (
     FlotillaError,
@@ -34,13 +35,14 @@ from ._context_locks import access, await_writers, lock_holders, lock_of
 from ._decisions import decisions
 from ._equal_requests import check_captures, place_of
 from ._errors import CallFailed, original, restore
-from ._events import ToolCall, ToolResult, events, has_large_number, recordable, well_formed, without_iterators
+from ._events import Event, ToolCall, ToolResult, events, has_large_number, recordable, well_formed, without_iterators
 from ._left_threads import watching_threads
 from ._outlines import outline
 from ._overtaken import Turn
 from ._replay import digest, settled
 from ._retries import retry_after
 from ._tool_threads import thread_slot
+from ._withdrawals import emit_in_step
 
 Body = Callable[[], Awaitable[Any]]
 #: Returns what readers see of a tool's result and whether it is an error, or None if the call has not ended.
@@ -450,10 +452,12 @@ async def call_tool(
         except Exception as problem:
             decisions().note_failure()
             if show and not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):
-                if not options.inline:
-                    # The engine has retracted the events of the failed attempts.
-                    await events.emit(call)
-                await events.emit(ToolResult(call.call_id, call.name, type(problem).__name__, True))
+                failure = ToolResult(call.call_id, call.name, type(problem).__name__, True)
+                # The engine has retracted the events of a step's failed attempts.
+                shown: list[Event] = [failure] if options.inline else [call, failure]
+                # A call that an operator's retry redoes may fail again.
+                id = digest([identity, required("a tool").time()])
+                await shield(emit_in_step(f"tool_error:{id}", *shown))
             raise
 
     return await run_tool(call.name, identity[1], run, options.inline)

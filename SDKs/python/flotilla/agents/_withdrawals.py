@@ -23,9 +23,14 @@ async def _run(body: Callable[[], Awaitable[None]]) -> None:
     await body()
 
 
-async def emit_in_step(name: str, event: Event) -> None:
+async def emit_in_step(name: str, *emitted: Event) -> None:
     """An emit of workflow code matches by position, and so can take the record of one that this execution lacks."""
-    await _run.options(name=name)(lambda: events.emit(event))
+
+    async def emit() -> None:
+        for each in emitted:
+            await events.emit(each)
+
+    await _run.options(name=name)(emit)
 
 
 @contextlib.asynccontextmanager

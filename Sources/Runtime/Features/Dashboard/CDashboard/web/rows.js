@@ -20,8 +20,8 @@ export const ownWaits = (run) => run.waits.filter(({ reason, name }) => !sdkReco
 /// An agent's approval keeps its token in a checkpoint.
 export const isInternalKey = (key) => key[0] === "$" || /^approval:[0-9a-f]{32}$/.test(key);
 
-/// Leaves out the ID that ends the name of an approval.
-export const shortName = (name) => name.replace(/((?:^|\/)approval(?::.*|_request|_answer)):[0-9a-f]{32}(#\d+)?$/s, "$1");
+/// Leaves out the ID that ends the name of an approval, or of a step that only emits an agent's event.
+export const shortName = (name) => name.replace(/((?:^|\/)(?:approval(?::.*|_request|_answer)|tool_error)):[0-9a-f]{16,32}(#\d+)?$/s, "$1");
 
 const split = (name) => /^([^/]*)\/?(.*)$/s.exec(name).slice(1);
 
