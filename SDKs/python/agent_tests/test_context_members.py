@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import contextvars
 import dataclasses
 import functools
 import types
@@ -348,6 +349,36 @@ async def test_the_log_names_a_change_of_a_plain_object_inside_a_member(holder, 
         await ask(basket)
 
     lines, ask = [Line()], asker("openai-agents", act, 1)
+    _encoding.warn.cache_clear()
+    await result_of(shop)
+    assert "a replay will lack that" in caplog.text
+    caplog.clear()
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_tool_may_reach_its_context_through_a_context_variable(name: str) -> None:
+    async def act(_: Basket, number: int) -> None:
+        current.get().count += 1
+        items.get().append("A")
+
+    async def shop(_: str) -> list[Any]:
+        current.set(basket := Basket())
+        items.set(basket.items)
+        await ask(basket)
+        return [basket.count, basket.items]
+
+    current, items, ask = contextvars.ContextVar("basket"), contextvars.ContextVar("items"), asker(name, act, 1)
+    assert await result_of(shop) == [1, ["A"]]
+
+
+async def test_the_log_names_an_event_of_the_context_that_a_tool_sets(caplog) -> None:
+    async def act(basket: Basket, number: int) -> None:
+        basket.client.set()
+
+    async def shop(_: str) -> None:
+        await ask(Basket(client=asyncio.Event()))
+
+    ask = asker("openai-agents", act, 1)
     _encoding.warn.cache_clear()
     await result_of(shop)
     assert "a replay will lack that" in caplog.text

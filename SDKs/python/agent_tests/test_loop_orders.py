@@ -8,13 +8,14 @@ import pydantic
 import pytest
 from langchain.agents import create_agent
 from langchain.agents.structured_output import ProviderStrategy
+from langchain_core.runnables import RunnableParallel
 from langgraph.graph import START, MessagesState, StateGraph
-from pydantic_ai import NativeOutput, Tool
+from pydantic_ai import NativeOutput, RunContext, Tool
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 
 import flotilla
 import test_openai_agents as runners
-from flotilla import openai_agents
+from flotilla import _encoding, openai_agents
 from flotilla.agents import ApprovalRequest, answer, approval
 from flotilla.langgraph import checkpointer
 from flotilla.pydantic_ai import Durability
@@ -149,3 +150,99 @@ async def test_a_new_request_does_not_take_the_event_of_an_open_one(caplog):
         requests = await events_of(run, ApprovalRequest, 2)
         assert [each.name for each in requests] == ["refund bob", "refund ann"]
     caplog.clear()
+
+
+async def half_done(ask):
+    """Returns the reason for the pause of a loop that is reversed after its first customer."""
+
+    async def body(settings, wait):
+        for place, each in enumerate(settings["customers"]):
+            await ask(each)
+            if not place:
+                await wait()
+        return []
+
+    async with deployed(BEFORE, AFTER, body) as run:
+        return await reason_for_pause(run)
+
+
+@pytest.mark.parametrize(
+    "context", [lambda c: c, lambda c: {"who": c}, lambda c: {"shop": "own", "customer": {"name": c}}]
+)
+async def test_a_run_pauses_before_a_request_takes_the_answer_for_another_context(context, server):
+    def send(ctx: RunContext) -> None:
+        pass
+
+    agent = shop(tools=[send])
+    assert "another context" in await half_done(lambda each: agent.run("send", deps=context(each)))
+    assert len(server.requests) == 2
+
+
+async def test_a_run_pauses_before_a_request_takes_the_answer_for_another_user_of_a_config(server):
+    agent, question = create_agent(chat(), []), {"messages": [("user", "hi")]}
+    reason = await half_done(lambda each: agent.ainvoke(question, {"configurable": {"user_id": each}}))
+    assert "another context" in reason
+    assert len(server.requests) == 1
+
+
+async def test_a_run_pauses_before_it_repeats_a_request_whose_answer_another_has_taken(server):
+    model = chat()
+    assert "has taken the answer" in await half_done(lambda each: model.ainvoke([("system", each), ("user", "hi")]))
+    assert len(server.requests) == 1
+
+
+async def test_a_deploy_may_edit_a_setting_beside_the_customer():
+    async def body(settings, wait):
+        await agent.run("hello", deps={"customer": "ann", "tone": settings["tone"], "request_id": settings["tone"]})
+        await wait()
+        return []
+
+    agent = shop()
+    async with deployed({"tone": "plain"}, {"tone": "polite"}, body) as run:
+        await run.result()
+
+
+async def panel(settings, wait):
+    def reviewer(role):
+        return (lambda text: [("system", role), ("user", text)]) | chat() | (lambda answer: answer.content)
+
+    answers = await RunnableParallel({each: reviewer(each) for each in settings["roles"]}).ainvoke("hi")
+    await wait()
+    return [*answers.values()]
+
+
+@pytest.mark.parametrize("roles", [["style", "legal"], ["style"], ["Style", "Security"]])
+async def test_a_run_pauses_if_parallel_requests_may_get_each_others_answers(roles):
+    async with deployed({"roles": ["security", "style"]}, {"roles": roles}, panel) as run:
+        assert "same messages" in await reason_for_pause(run)
+
+
+async def test_a_deploy_may_edit_the_system_prompt_of_one_of_those():
+    async with deployed({"roles": ["security", "style"]}, {"roles": ["Security", "style"]}, panel) as run:
+        await run.result()
+
+
+async def test_a_run_pauses_before_an_edited_request_takes_the_answer_for_another_context():
+    async def body(settings, wait):
+        for place, each in enumerate(settings["customers"]):
+            await agent.run(each + settings["tone"], deps={"customer": each})
+            if not place:
+                await wait()
+        return []
+
+    agent = shop()
+    async with deployed(BEFORE | {"tone": ""}, AFTER | {"tone": "!"}, body) as run:
+        assert "another context" in await reason_for_pause(run)
+
+
+async def test_the_log_names_a_request_that_matches_by_its_order(caplog):
+    async def body(settings, wait):
+        await agent.run(settings["question"])
+        await wait()
+        return []
+
+    agent = shop()
+    _encoding.warn.cache_clear()
+    async with deployed({"question": "hi"}, {"question": "hello"}, body) as run:
+        await run.result()
+    assert "has other messages than its record" in caplog.text

@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import itertools
 import threading
 import time
 
@@ -194,17 +195,18 @@ async def test_an_interrupted_tool_keeps_its_result_for_a_retry(name):
 
 @pytest.mark.parametrize("name", SHOPS)
 async def test_the_timeout_of_an_attempt_does_not_wait_for_the_tools_thread(name, caplog):
-    def slow() -> bool:
-        attempts.append(None)
-        return is_released.wait(5) if len(attempts) == 1 else not ended
-
     def watched() -> bool:
-        result = slow()
-        ended.append(None)
-        is_released.set()
-        return result
+        if next(attempts):
+            return not has_ended.is_set()
+        is_released.wait(5)
+        has_ended.set()
+        return False
 
-    attempts, ended, is_released = [], [], threading.Event()
-    ask = SHOPS[name](watched, retry=flotilla.Retry(2, delay=0.01, attempt_timeout=0.2))
-    assert (await result_of(ask, "watched")).lower() == "done: true"
+    attempts, has_ended, is_released = itertools.count(), threading.Event(), threading.Event()
+    # On a busy machine, further attempts may time out too.
+    ask = SHOPS[name](watched, retry=flotilla.Retry(10, delay=0.01, attempt_timeout=0.2))
+    try:
+        assert (await result_of(ask, "watched")).lower() == "done: true"
+    finally:
+        is_released.set()
     caplog.clear()

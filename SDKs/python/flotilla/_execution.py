@@ -328,6 +328,9 @@ class Execution(WorkflowLoop):
                 self._first_cancel = len(self.host.output)
             self.host.output.append(frames.pack(kind, number, scope, self.number, flags, name, options, payload))
             if self.trace is not None and kind != frames.CHECKED and kind != frames.THROW:
+                if kind == frames.FIX_INPUT and payload == b"null":
+                    # Only a replay looks for an agent's later records.
+                    return
                 if kind in (frames.CHILD, frames.SIGNAL):
                     # The engine does not compare headers either, which may hold the ID of a span.
                     options = encode({key: item for key, item in parse(options).items() if key != "headers"})

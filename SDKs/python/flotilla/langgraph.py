@@ -164,9 +164,9 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         async def start(config: object) -> Any:
             answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
             node = (own := ensure_config())["metadata"].get("langgraph_node")
-            prompt, context = [detail, _langgraph_tools.settings_of(own)], _langgraph_tools.context_of(own)
+            context, given = _langgraph_tools.context_of(own), _langgraph_tools.settings_of(own)
             return await request_model(
-                request, options, node or "", identity, answered, _calls_in, prompt, context, Branches(own)
+                request, options, node or "", identity, answered, _calls_in, detail, context, given, Branches(own)
             )
 
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])

@@ -41,6 +41,7 @@ from ._outlines import outline
 from ._overtaken import Turn
 from ._replay import digest, settled
 from ._retries import retry_after
+from ._subjects import check_subject, subject_of
 from ._tool_threads import thread_slot
 from ._withdrawals import emit_in_step
 
@@ -232,6 +233,20 @@ def _named(asker: str) -> str:
     return f"'{asker}'" if asker else "code outside a named agent or node"
 
 
+def _check_by_order(asker: str, recorded: dict[str, Any], subject: dict[str, str], branches: Branches | None) -> None:
+    """Follows a request with other messages than its record."""
+    check_subject(asker or "a model", subject, recorded.get("subject", {}))
+    if branches and branches.replace_others(recorded.get("branches", [])):
+        required("an agent").doubt(
+            f"a model request of {_named(asker)} has other messages, and would get the answer of another branch of "
+            "its fan-out; send the branches in their first order, or restore the messages"
+        )
+    warn(
+        f"a model request of {_named(asker)} has other messages than its record, and matches by order; that suits an "
+        "edited prompt, but repeats and skips work if a loop has another order; strict mode would pause the run"
+    )
+
+
 async def request_model(
     body: Body,
     options: Options,
@@ -241,6 +256,7 @@ async def request_model(
     calls_in: Callable[[Any], list[ToolCall]],
     prompt: object,
     context: object,
+    settings: dict[str, bytes] | None = None,
     branches: Branches | None = None,
 ) -> Any:
     """Records a model request of an agent or a node, unless that has to end.
@@ -255,14 +271,15 @@ async def request_model(
             "id": secrets.token_hex(4),
             "asker": asker,
             "place": [own, place],
-        } | ({"branches": marks} if marks else {})
+        } | {name: item for name, item in {"branches": marks, "subject": subject}.items() if item}
 
     proceed()
     marks = branches and branches.marks()
     calls = await decisions().move_on(answered)
     own = digest([asker, identity, calls, enclosing_origin()])
+    subject = {} if calls else subject_of(context, settings)
     # The keys of answered calls are unique.
-    place = 0 if calls else await place_of(asker, own, prompt, context)
+    place = 0 if calls else await place_of(asker, own, prompt, context, settings)
     proceed()
     recorded = await record("model", request, options, (own, place), response="".join(calls[:1]))
     if recorded["place"][0] == own and recorded["place"][1] != place:
@@ -276,11 +293,8 @@ async def request_model(
             f"a model request of {_named(asker)} would get an answer that was recorded for "
             f"{_named(recorded['asker'])}, which is right only if that agent or node was renamed"
         )
-    if recorded["place"][0] != own and branches and branches.replace_others(recorded.get("branches", [])):
-        required("an agent").doubt(
-            f"a model request of {_named(asker)} has other messages, and would get the answer of another branch of "
-            "its fan-out; send the branches in their first order, or restore the messages"
-        )
+    if recorded["place"][0] != own:
+        _check_by_order(asker, recorded, subject, branches)
     decisions().expect(calls_in(recorded["response"]), recorded["id"])
     return recorded["response"]
 

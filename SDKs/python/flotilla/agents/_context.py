@@ -10,7 +10,7 @@ import functools
 import inspect
 import typing
 from collections.abc import Callable
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from enum import Enum
 from types import SimpleNamespace
 from typing import Any
@@ -202,12 +202,21 @@ class Changes:
                     helpers.append(item)
         return tuple.__new__(type(own), members.values()) if helpers and isinstance(own, tuple) else own, helpers
 
+    def _redirect_variables(self, own: object, given: dict[Any, Any]) -> None:
+        """A step inherits the workflow's context variables, through which it would change the original."""
+        members = public_members(self._context)
+        copies = {id(members[name]): given[name] for name in self._names if parts_of(members.get(name)) is not None}
+        copies |= {} if own is self._context else {id(self._context): own}
+        for variable, value in copy_context().items():
+            if id(value) in copies:
+                variable.set(copies[id(value)])
+
     def begin(self) -> Callable[[], dict[str, Any]]:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         aliases = self._aliases_of(own := self._copy(self._base))
         own, helpers = self._rebind(own, aliases)
         own_context.set(own)
-        given = public_members(own)
+        self._redirect_variables(own, given := public_members(own))
         before, nested_before = self._encoded(given), aliases.unrecorded_members()
         attributes, exact = all_members(own) | nested_before, {name: exact_data(given[name]) for name in before}
         shared, were_set = _shared_data(own, self._names, nested_before), set(_set_fields(own))

@@ -7,10 +7,10 @@ ones. So where it has undone a failure, they match by their details: the model, 
 import asyncio
 import dataclasses
 import itertools
-import re
 from typing import Any
-from uuid import UUID
+from uuid import UUID, uuid4
 
+from .._encoding import warn
 from .._execution import required
 from ._agent_runs import current_agent
 from ._aliases import parts_of
@@ -18,11 +18,8 @@ from ._captures import captured
 from ._context import all_members, encoded_members, is_client, public_members
 from ._decisions import decisions
 from ._replay import digest, local, retried_failures
+from ._subjects import HINT_DIGITS, HINTS_MAX, NAME, SECRET, check_subject, subject_of
 
-_NAME = re.compile(r"(^|_)(id|name|email|user|customer|tenant|account)$")
-#: A longer digest would confirm a guessed password.
-_HINT_DIGITS = 4
-_HINTS_MAX = 50
 _OTHER = "if it is another one, as for the customer whose work is redone"
 _EDITED = "if a deploy, a clock or a random value has caused the difference"
 
@@ -39,6 +36,10 @@ class _Call:
     time: float = dataclasses.field(default_factory=lambda: required("an agent").time())
     #: The short digests of values that may name a customer, but may also be rotated, or change with a restart.
     hints: dict[str, str] = dataclasses.field(default_factory=dict)
+    #: Those of the texts and the IDs in the context.
+    subject: dict[str, str] = dataclasses.field(default_factory=dict)
+    #: Shows whether this execution has made the record.
+    nonce: str = dataclasses.field(default_factory=lambda: uuid4().hex[:8])
 
     async def recorded(self, key: str) -> "_Call":
         return _Call(*await decisions().fixed(key, dataclasses.astuple(self)))
@@ -120,6 +121,10 @@ class _Places:
         self._skipped, self._unseen, self._lock = list[int](), itertools.count(), asyncio.Lock()
         #: The details and the hints of the records that requests with other ones have taken.
         self._given_away = set[object]()
+        #: The records of the requests whose system prompts have changed, by their context.
+        self._edited: dict[str, _Call] = {}
+        #: The last positions of the details that follow the first changed request.
+        self._later: dict[object, int] | None = None
 
     async def take(self, call: _Call) -> int:
         async with self._lock:
@@ -128,10 +133,12 @@ class _Places:
                 place, recorded = await self._search(call, passed)
             finally:
                 self._skipped = passed + self._skipped
+            if not call.equals(recorded) and not recorded.follows_undone_failure:
+                await self._check_changed(call, recorded, place)
         self._asker.note_match(call, recorded)
         self._asker.check_hints(call, recorded, place)
         for own, other in (call.details, recorded.details), (digest(call.hints), digest(recorded.hints)):
-            if own != other and own in self._given_away:
+            if own in self._given_away and (own != other or await self._is_new(call, recorded, place, own)):
                 await required("an agent").pause_and_wait(
                     f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages; "
                     "restore the order of those requests, or fork the run from the first of them"
@@ -139,6 +146,36 @@ class _Places:
             if own != other:
                 self._given_away.add(other)
         return place
+
+    async def _is_new(self, call: _Call, recorded: _Call, place: int, own: object) -> bool:
+        """Whether the request had no record when it first followed the one that took its answer."""
+        if own != call.details or retried_failures():
+            return False
+        return bool(await decisions().fixed(f"{self._key}:new", call.nonce == recorded.nonce, place))
+
+    async def _check_changed(self, call: _Call, recorded: _Call, place: int) -> None:
+        """Pauses the run if the difference from a record is hardly an edit."""
+        if self._later is None:
+            self._later = {}
+            for later in itertools.count(place + 1):
+                if (members := await decisions().fixed(self._key, None, later)) is None:
+                    break
+                self._later[_Call(*members).details] = later
+        sibling = self._edited.setdefault(recorded.context, recorded) if call.prompt != recorded.prompt else recorded
+        name, execution = self._asker.name, required("an agent")
+        if self._later.get(call.details, place) > place:
+            execution.doubt(
+                f"a request of '{name}' has taken the answer to a later one with the same messages, or to one that "
+                "is now missing; restore those requests and their order, or fork the run from the first of them"
+            )
+        check_subject(name, call.subject, recorded.subject)
+        if sibling.prompt != recorded.prompt and sibling.time == recorded.time:
+            execution.doubt(
+                f"parallel requests of '{name}' have the same messages, and their system prompts have changed, "
+                "so they match by order; that is right if they have kept their order"
+            )
+        elif sibling.prompt != recorded.prompt:
+            warn(f"requests of '{name}' have the same messages and changed system prompts, so they match by order")
 
     async def _is_in_order(self, call: _Call, recorded: _Call, place: int) -> bool:
         if not recorded.follows_undone_failure:
@@ -190,21 +227,24 @@ def _scalars(shared: object) -> dict[str, object]:
     }
 
 
-async def place_of(name: str, key: str, prompt: object, context: Any, secrets: dict[str, bytes] | None = None) -> int:
-    """Returns the position of an agent's or a node's request among those with its key."""
-    members = public_members(context) or {"": context}
+async def place_of(name: str, key: str, prompt: object, context: Any, settings: dict[str, bytes] | None = None) -> int:
+    """Returns the position of an agent's or a node's request among those with its key and any `settings`."""
+    members, settings = public_members(context) or {"": context}, settings or {}
     contents = {member: digest(data) for member, data in encoded_members(members).items()}
-    hints = dict[str, object](secrets or {})
+    hints: dict[str, object] = {each: data for each, data in settings.items() if SECRET.search(str(each))}
+    prompt = [prompt, {each: data for each, data in settings.items() if each not in hints}]
+    subject = subject_of(context, settings)
     for member, item in members.items():
         if member not in contents and not is_client(item):
             scalars = _scalars(item)
-            if ids := {each: value for each, value in scalars.items() if _NAME.search(each) and each[0] != "_"}:
+            if ids := {each: value for each, value in scalars.items() if NAME.search(each) and each[0] != "_"}:
                 contents[member] = digest(ids)
+                subject |= subject_of({member: ids})
             hints |= {f"{member}.{each}": value for each, value in scalars.items() if each not in ids}
     firsts = {member: _first(members[member], content) for member, content in contents.items()}
     asker = local(("asker", name), lambda: _Asker(name or "a model"))
-    short = {each: digest(hints[each])[:_HINT_DIGITS] for each in [*hints][:_HINTS_MAX]}
-    call = _Call(digest(prompt), digest(contents), digest(firsts), hints=short)
+    short = {each: digest(hints[each])[:HINT_DIGITS] for each in [*hints][:HINTS_MAX]}
+    call = _Call(digest(prompt), digest(contents), digest(firsts), hints=short, subject=subject)
     return await local(("places", key), lambda: _Places(asker, key)).take(call)
 
 

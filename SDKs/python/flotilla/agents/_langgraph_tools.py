@@ -2,7 +2,6 @@
 
 import dataclasses
 import functools
-import re
 from collections.abc import Callable
 from copy import deepcopy
 from typing import Any
@@ -56,8 +55,6 @@ from ._replay import digest
 from ._tool_threads import has_slot, to_thread
 from ._writers import access_of, tool_finders
 
-#: Names the settings that an operator may rotate before a retry.
-_SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 _MCP = ("langchain.mcp", "langchain_mcp_adapters")
 _CHECKPOINTER = "__pregel_checkpointer"
@@ -269,14 +266,12 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
 
         outer_place, place = own_place.get(), 0
         if not decisions().expects(call):
-            settings = settings_of(config)
-            secrets = {name: settings.pop(name) for name in [*settings] if _SECRET.search(str(name))}
             key = digest([call.name, call.arguments, injected, enclosing_origin()])
             place = await once(
                 config,
                 "defaults",
                 f"place:{key}",
-                lambda _: place_of(call.name, key, settings, context, secrets),
+                lambda _: place_of(call.name, key, None, context, settings_of(config)),
             )
         own_place.set(f"#{place}" if place else "")
         try:

@@ -11,6 +11,7 @@ import operator
 import queue
 import random
 import sys
+import threading
 import types
 from collections.abc import Iterator
 from enum import Enum
@@ -46,6 +47,10 @@ def state_of(part: Any) -> object:
         return hash(bytes(part) if isinstance(part, array.array) else part.closed or part.getvalue())
     if isinstance(part, asyncio.Queue | queue.Queue):
         return part.qsize()
+    if isinstance(part, asyncio.Event | threading.Event):
+        return part.is_set()
+    if isinstance(part, asyncio.Future):
+        return part.done()
     if type(part) is random.Random:
         return hash(part.getstate()[1])
     if isinstance(part, types.GeneratorType):
