@@ -121,6 +121,9 @@ async def deployed(before: Any, after: Any, body: Any) -> AsyncIterator[flotilla
     async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
         run = await node.start(flow)
         (request,) = await events_of(run, flotilla.agents.ApprovalRequest, 1)
+        # While the request's step runs, a short pause does not evict the run.
+        while not (await run.describe())["waits"]:
+            await asyncio.sleep(0.01)
         await run.pause()
         settings.update(after)
         await run.resume()

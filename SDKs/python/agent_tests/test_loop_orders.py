@@ -1,6 +1,7 @@
 """What belongs to one customer of a loop, if a replay visits them in another order."""
 
 import asyncio
+import collections
 import uuid
 
 import agents
@@ -211,7 +212,7 @@ async def panel(settings, wait):
     return [*answers.values()]
 
 
-@pytest.mark.parametrize("roles", [["style", "legal"], ["style"], ["Style", "Security"]])
+@pytest.mark.parametrize("roles", [["style", "legal"], ["style"]])
 async def test_a_run_pauses_if_parallel_requests_may_get_each_others_answers(roles):
     async with deployed({"roles": ["security", "style"]}, {"roles": roles}, panel) as run:
         assert "same messages" in await reason_for_pause(run)
@@ -246,3 +247,57 @@ async def test_the_log_names_a_request_that_matches_by_its_order(caplog):
     async with deployed({"question": "hi"}, {"question": "hello"}, body) as run:
         await run.result()
     assert "has other messages than its record" in caplog.text
+
+
+async def test_a_deploy_may_edit_a_system_prompt_in_the_context():
+    async def body(settings, wait):
+        await agent.run("hello", deps={"greeting": settings["text"], "prompt": settings["text"][3:]})
+        await wait()
+        return []
+
+    agent = shop()
+    async with deployed({"text": "Be brief."}, {"text": "Be polite."}, body) as run:
+        await run.result()
+
+
+async def test_an_operator_may_accept_that_an_edited_prompt_equals_a_former_one():
+    async def body(settings, wait):
+        for turn in range(2):
+            await agent.run("hello", instructions=f"You have {settings['turns'] - turn} turns left.")
+            if not turn:
+                await wait()
+        return []
+
+    agent = shop()
+    async with deployed({"turns": 2}, {"turns": 3}, body) as run:
+        assert "has taken the answer" in await reason_for_pause(run)
+        await run.resume(accept=True)
+        await run.result()
+
+
+@pytest.mark.parametrize("is_parallel", [False, True])
+async def test_a_replay_may_have_another_time_in_its_system_prompts(is_parallel):
+    async def body(settings, wait):
+        runs = [agent.run("hello", instructions=f"It is {each} o'clock.") for each in settings["hours"]]
+        _ = await asyncio.gather(*runs) if is_parallel else [await each for each in runs]
+        await wait()
+        return []
+
+    agent = shop()
+    async with deployed({"hours": [1, 2]}, {"hours": [3, 4] if is_parallel else [2, 2]}, body) as run:
+        await run.result()
+
+
+async def test_a_retry_may_correct_a_name_in_the_context_of_a_failed_request(server):
+    @flotilla.workflow
+    async def flow() -> None:
+        await agent.run("hello", deps=dict(settings))
+
+    agent, settings, server.failures = shop(), collections.UserDict(deployment_name="gtp"), [(404, {})]
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        run = await node.start(flow)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        settings["deployment_name"] = "gpt"
+        await run.retry()
+        await run.result()

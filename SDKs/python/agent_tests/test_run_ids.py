@@ -63,3 +63,32 @@ async def test_a_timeout_holds_in_a_replay_although_the_application_draws_anothe
     agent = shop()
     async with deployed({"id": "first"}, {"id": "second"}, body) as run:
         await run.result()
+
+
+async def test_a_customer_whose_work_a_retry_redoes_gets_other_ids_than_a_later_one():
+    @flotilla.step(retry=flotilla.Retry(attempts=1))
+    async def check(customer: int) -> None:
+        if errors:
+            raise errors.pop()
+
+    async def serve(customer):
+        await check(customer)
+        return (await agent.run("identify", deps=customer)).output
+
+    @flotilla.workflow
+    async def loop() -> list[str]:
+        outcomes = [(await asyncio.gather(serve(each), return_exceptions=True))[0] for each in (1, 2)]
+        if isinstance(outcomes[0], Exception):
+            raise outcomes[0]
+        return outcomes
+
+    agent, errors = shop(tools=[identify]), [ConnectionError()]
+    async with asyncio.timeout(30), flotilla.Node([loop], memory=True) as node:
+        run = await node.start(loop)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        assert "after a retry" in await reason_for_pause(run)
+        while (status := (await run.describe())["status"]) != "completed":
+            await (run.resume(accept=True) if status == "paused" else asyncio.sleep(0.01))
+        assert len(set(await run.result())) == 2

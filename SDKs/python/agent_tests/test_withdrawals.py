@@ -7,8 +7,8 @@ import pytest
 
 import flotilla
 from flotilla import _attempts
-from flotilla.agents import ApprovalAnswer, ApprovalRequest, Text, answer, approval, events
-from shops import events_of, pydantic_shop, reason_for_pause
+from flotilla.agents import ApprovalAnswer, ApprovalRequest, Text, ToolResult, answer, approval, events
+from shops import echo, events_of, openai_shop, pydantic_shop, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -155,3 +155,20 @@ async def test_no_event_after_a_retry_takes_the_record_of_a_failed_tools_event()
         assert await run.result()
         assert [each.approved for each in await events_of(run, ApprovalAnswer)] == [True]
         assert Text("Found.") in await events_of(run, Text)
+
+
+async def test_a_fork_does_not_repeat_the_events_of_a_failed_tool():
+    async def stock() -> None:
+        raise ConnectionError
+
+    @flotilla.workflow
+    async def flow() -> None:
+        await ask("stock")
+        await echo(1)
+
+    ask = openai_shop(stock)
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        run = await node.start(flow)
+        await run.result()
+        await (fork := await run.fork("echo")).result()
+        assert len(await events_of(fork, ToolResult)) == 1

@@ -39,7 +39,7 @@ from ._events import Event, ToolCall, ToolResult, events, has_large_number, reco
 from ._left_threads import watching_threads
 from ._outlines import outline
 from ._overtaken import Turn
-from ._replay import digest, settled
+from ._replay import digest, retried_failures, settled
 from ._retries import retry_after
 from ._subjects import check_subject, subject_of
 from ._tool_threads import thread_slot
@@ -233,9 +233,8 @@ def _named(asker: str) -> str:
     return f"'{asker}'" if asker else "code outside a named agent or node"
 
 
-def _check_by_order(asker: str, recorded: dict[str, Any], subject: dict[str, str], branches: Branches | None) -> None:
+def _check_by_order(asker: str, recorded: dict[str, Any], branches: Branches | None) -> None:
     """Follows a request with other messages than its record."""
-    check_subject(asker or "a model", subject, recorded.get("subject", {}))
     if branches and branches.replace_others(recorded.get("branches", [])):
         required("an agent").doubt(
             f"a model request of {_named(asker)} has other messages, and would get the answer of another branch of "
@@ -293,8 +292,9 @@ async def request_model(
             f"a model request of {_named(asker)} would get an answer that was recorded for "
             f"{_named(recorded['asker'])}, which is right only if that agent or node was renamed"
         )
+    check_subject(asker or "a model", subject, recorded.get("subject", {}))
     if recorded["place"][0] != own:
-        _check_by_order(asker, recorded, subject, branches)
+        _check_by_order(asker, recorded, branches)
     decisions().expect(calls_in(recorded["response"]), recorded["id"])
     return recorded["response"]
 
@@ -445,6 +445,7 @@ async def call_tool(
             raise
 
     async def run() -> Any:
+        start = required("a tool").time()
         try:
             lock = lock_of(context, None if options.inline else (call.name, identity[1]))
             has_to_wait = await await_writers(context) or (lock is not None and lock.locked())
@@ -470,7 +471,7 @@ async def call_tool(
                 # The engine has retracted the events of a step's failed attempts.
                 shown: list[Event] = [failure] if options.inline else [call, failure]
                 # A call that an operator's retry redoes may fail again.
-                id = digest([identity, required("a tool").time()])
+                id = digest([identity, sum(start <= each < required("a tool").time() for each in retried_failures())])
                 await shield(emit_in_step(f"tool_error:{id}", *shown))
             raise
 

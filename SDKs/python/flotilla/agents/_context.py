@@ -208,7 +208,8 @@ class Changes:
         copies = {id(members[name]): given[name] for name in self._names if parts_of(members.get(name)) is not None}
         copies |= {} if own is self._context else {id(self._context): own}
         for variable, value in copy_context().items():
-            if id(value) in copies:
+            # Equal tuples, such as the empty one, may be one object by chance.
+            if id(value) in copies and (value is self._context or not isinstance(value, tuple)):
                 variable.set(copies[id(value)])
 
     def begin(self) -> Callable[[], dict[str, Any]]:

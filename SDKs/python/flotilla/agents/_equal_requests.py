@@ -8,17 +8,17 @@ import asyncio
 import dataclasses
 import itertools
 from typing import Any
-from uuid import UUID, uuid4
+from uuid import uuid4
 
 from .._encoding import warn
 from .._execution import required
 from ._agent_runs import current_agent
 from ._aliases import parts_of
 from ._captures import captured
-from ._context import all_members, encoded_members, is_client, public_members
+from ._context import encoded_members, public_members
 from ._decisions import decisions
 from ._replay import digest, local, retried_failures
-from ._subjects import HINT_DIGITS, HINTS_MAX, NAME, SECRET, check_subject, subject_of
+from ._subjects import HINT_DIGITS, HINTS_MAX, SECRET, scalars_of
 
 _OTHER = "if it is another one, as for the customer whose work is redone"
 _EDITED = "if a deploy, a clock or a random value has caused the difference"
@@ -36,8 +36,6 @@ class _Call:
     time: float = dataclasses.field(default_factory=lambda: required("an agent").time())
     #: The short digests of values that may name a customer, but may also be rotated, or change with a restart.
     hints: dict[str, str] = dataclasses.field(default_factory=dict)
-    #: Those of the texts and the IDs in the context.
-    subject: dict[str, str] = dataclasses.field(default_factory=dict)
     #: Shows whether this execution has made the record.
     nonce: str = dataclasses.field(default_factory=lambda: uuid4().hex[:8])
 
@@ -123,8 +121,8 @@ class _Places:
         self._given_away = set[object]()
         #: The records of the requests whose system prompts have changed, by their context.
         self._edited: dict[str, _Call] = {}
-        #: The last positions of the details that follow the first changed request.
-        self._later: dict[object, int] | None = None
+        #: The last positions of the details that follow the first changed request, with their times.
+        self._later: dict[object, tuple[int, float]] | None = None
 
     async def take(self, call: _Call) -> int:
         async with self._lock:
@@ -137,19 +135,23 @@ class _Places:
                 await self._check_changed(call, recorded, place)
         self._asker.note_match(call, recorded)
         self._asker.check_hints(call, recorded, place)
+        taken = f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages"
+        remedy = "restore the order of those requests, or fork the run from the first of them"
         for own, other in (call.details, recorded.details), (digest(call.hints), digest(recorded.hints)):
-            if own in self._given_away and (own != other or await self._is_new(call, recorded, place, own)):
-                await required("an agent").pause_and_wait(
-                    f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages; "
-                    "restore the order of those requests, or fork the run from the first of them"
-                )
             if own != other:
+                if own in self._given_away:
+                    await required("an agent").pause_and_wait(f"{taken}; {remedy}")
                 self._given_away.add(other)
+        if call.details in self._given_away and await self._is_new(call, recorded, place):
+            required("an agent").doubt(
+                f"{taken}, which would now repeat; that is right if an edited prompt equals a former one, "
+                f"or else {remedy}"
+            )
         return place
 
-    async def _is_new(self, call: _Call, recorded: _Call, place: int, own: object) -> bool:
+    async def _is_new(self, call: _Call, recorded: _Call, place: int) -> bool:
         """Whether the request had no record when it first followed the one that took its answer."""
-        if own != call.details or retried_failures():
+        if retried_failures():
             return False
         return bool(await decisions().fixed(f"{self._key}:new", call.nonce == recorded.nonce, place))
 
@@ -157,25 +159,24 @@ class _Places:
         """Pauses the run if the difference from a record is hardly an edit."""
         if self._later is None:
             self._later = {}
+            # The search records null at the first free position. Requests skip that, and later searches stop there.
             for later in itertools.count(place + 1):
                 if (members := await decisions().fixed(self._key, None, later)) is None:
                     break
-                self._later[_Call(*members).details] = later
+                self._later[_Call(*members).details] = later, _Call(*members).time
         sibling = self._edited.setdefault(recorded.context, recorded) if call.prompt != recorded.prompt else recorded
-        name, execution = self._asker.name, required("an agent")
-        if self._later.get(call.details, place) > place:
-            execution.doubt(
-                f"a request of '{name}' has taken the answer to a later one with the same messages, or to one that "
-                "is now missing; restore those requests and their order, or fork the run from the first of them"
+        own_place, time = self._later.get(call.details, (place, None))
+        # Among sequential requests, a system prompt with today's date may equal that of a later one.
+        if own_place > place and (time == recorded.time or not call.has_context_of(recorded)):
+            required("an agent").doubt(
+                f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages, or to "
+                "one that is now missing; restore those requests and their order, or fork the run from the first one"
             )
-        check_subject(name, call.subject, recorded.subject)
-        if sibling.prompt != recorded.prompt and sibling.time == recorded.time:
-            execution.doubt(
-                f"parallel requests of '{name}' have the same messages, and their system prompts have changed, "
-                "so they match by order; that is right if they have kept their order"
+        elif own_place > place or sibling.prompt != recorded.prompt:
+            warn(
+                f"requests of '{self._asker.name}' have the same messages and changed system prompts, so they match "
+                "by order; that suits a date or an edit, but not a loop with another order"
             )
-        elif sibling.prompt != recorded.prompt:
-            warn(f"requests of '{name}' have the same messages and changed system prompts, so they match by order")
 
     async def _is_in_order(self, call: _Call, recorded: _Call, place: int) -> bool:
         if not recorded.follows_undone_failure:
@@ -214,37 +215,21 @@ def _first(value: object, content: str) -> str:
     return content if parts_of(value) is None else local(("first content", id(value)), lambda: (value, content))[1]
 
 
-def _scalars(shared: object) -> dict[str, object]:
-    """Returns what may name a customer in an object without JSON."""
-    members = {
-        name: item for name, item in all_members(shared).items() if isinstance(name, str) and name.isidentifier()
-    }
-    # A private number is usually a counter.
-    return {
-        name: item
-        for name, item in members.items()
-        if isinstance(item, str | UUID) or (isinstance(item, int) and name[0] != "_")
-    }
-
-
 async def place_of(name: str, key: str, prompt: object, context: Any, settings: dict[str, bytes] | None = None) -> int:
     """Returns the position of an agent's or a node's request among those with its key and any `settings`."""
     members, settings = public_members(context) or {"": context}, settings or {}
     contents = {member: digest(data) for member, data in encoded_members(members).items()}
     hints: dict[str, object] = {each: data for each, data in settings.items() if SECRET.search(str(each))}
     prompt = [prompt, {each: data for each, data in settings.items() if each not in hints}]
-    subject = subject_of(context, settings)
     for member, item in members.items():
-        if member not in contents and not is_client(item):
-            scalars = _scalars(item)
-            if ids := {each: value for each, value in scalars.items() if NAME.search(each) and each[0] != "_"}:
-                contents[member] = digest(ids)
-                subject |= subject_of({member: ids})
-            hints |= {f"{member}.{each}": value for each, value in scalars.items() if each not in ids}
+        if member not in contents:
+            ids, others = scalars_of(item)
+            contents |= {member: digest(ids)} if ids else {}
+            hints |= {f"{member}.{each}": value for each, value in others.items()}
     firsts = {member: _first(members[member], content) for member, content in contents.items()}
     asker = local(("asker", name), lambda: _Asker(name or "a model"))
     short = {each: digest(hints[each])[:HINT_DIGITS] for each in [*hints][:HINTS_MAX]}
-    call = _Call(digest(prompt), digest(contents), digest(firsts), hints=short, subject=subject)
+    call = _Call(digest(prompt), digest(contents), digest(firsts), hints=short)
     return await local(("places", key), lambda: _Places(asker, key)).take(call)
 
 

@@ -6,9 +6,9 @@ from typing import Any
 
 from .._execution import required
 from ._agent_runs import enclosing_origin
+from ._context import encoded_members, public_members
 from ._decisions import decisions
 from ._replay import count, digest, local, retried_failures, stable_id
-from ._subjects import subject_of
 
 
 def _uses() -> collections.Counter[str | None]:
@@ -17,7 +17,8 @@ def _uses() -> collections.Counter[str | None]:
 
 async def run_id(agent: str, inputs: Any) -> str:
     """Finds the ID by the run's inputs, as a request finds its answer. After an edit of those, it goes by order."""
-    context, now = subject_of(inputs["deps"]), required("an agent").time()
+    deps, now = inputs["deps"], required("an agent").time()
+    context = encoded_members(public_members(deps) or {"": deps})
     key = digest([agent, inputs["prompt"], inputs["message_history_ids"][-1:], context, enclosing_origin()])
     new = str(uuid.uuid5(stable_id("agent run"), f"{key} {count(f'agent run {key}')}"))
     in_order, time = await decisions().fixed(f"run:{agent}", [new, now])
