@@ -109,6 +109,19 @@ async def replayed_in_reverse(ask: Ask, *scripts: str) -> Any:
         return await run.result()
 
 
+async def deploy(run: flotilla.Run[Any], change: Any) -> None:
+    """Replays a run after a change, while it waits for its first approval, and then gives that."""
+    (request,) = await events_of(run, flotilla.agents.ApprovalRequest, 1)
+    # While the request's step runs, a short pause does not evict the run.
+    while not (await run.describe())["waits"]:
+        await asyncio.sleep(0.01)
+    await run.pause()
+    change()
+    await run.resume()
+    with contextlib.suppress(flotilla.WrongState):
+        await flotilla.agents.answer(run, request.id, True)
+
+
 @contextlib.asynccontextmanager
 async def deployed(before: Any, after: Any, body: Any) -> AsyncIterator[flotilla.Run[Any]]:
     """Runs `body` with its settings and a function to await. During that wait, a replay gets other settings."""
@@ -120,15 +133,7 @@ async def deployed(before: Any, after: Any, body: Any) -> AsyncIterator[flotilla
 
     async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
         run = await node.start(flow)
-        (request,) = await events_of(run, flotilla.agents.ApprovalRequest, 1)
-        # While the request's step runs, a short pause does not evict the run.
-        while not (await run.describe())["waits"]:
-            await asyncio.sleep(0.01)
-        await run.pause()
-        settings.update(after)
-        await run.resume()
-        with contextlib.suppress(flotilla.WrongState):
-            await flotilla.agents.answer(run, request.id, True)
+        await deploy(run, lambda: settings.update(after))
         yield run
 
 

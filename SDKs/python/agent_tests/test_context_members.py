@@ -383,3 +383,16 @@ async def test_the_log_names_an_event_of_the_context_that_a_tool_sets(caplog) ->
     await result_of(shop)
     assert "a replay will lack that" in caplog.text
     caplog.clear()
+
+
+async def test_a_tool_may_reach_a_nested_list_of_its_context_through_a_context_variable() -> None:
+    async def act(_: Basket, number: int) -> None:
+        inner.get().append("A")
+
+    async def shop(_: str) -> list[Any]:
+        inner.set((basket := Basket(items=[[]])).items[0])
+        await ask(basket)
+        return basket.items
+
+    inner, ask = contextvars.ContextVar("inner"), asker("pydantic-ai", act, 1)
+    assert await result_of(shop) == [["A"]]

@@ -21,7 +21,7 @@ from flotilla.agents import ApprovalRequest, answer, approval
 from flotilla.langgraph import checkpointer
 from flotilla.pydantic_ai import Durability
 from model_server import call_of
-from shops import deployed, echo, events_of, reason_for_pause
+from shops import deploy, deployed, echo, events_of, reason_for_pause
 from test_langgraph import chat
 from test_pydantic_ai import shop
 
@@ -168,7 +168,14 @@ async def half_done(ask):
 
 
 @pytest.mark.parametrize(
-    "context", [lambda c: c, lambda c: {"who": c}, lambda c: {"shop": "own", "customer": {"name": c}}]
+    "context",
+    [
+        lambda c: f"{c} Lee",
+        lambda c: ord(c[0]),
+        lambda c: {"orderId": ord(c[0])},
+        lambda c: {"username": c, "language": "en"},
+        lambda c: {"shop": "own", "customer": {"name": c}},
+    ],
 )
 async def test_a_run_pauses_before_a_request_takes_the_answer_for_another_context(context, server):
     def send(ctx: RunContext) -> None:
@@ -301,3 +308,51 @@ async def test_a_retry_may_correct_a_name_in_the_context_of_a_failed_request(ser
         settings["deployment_name"] = "gpt"
         await run.retry()
         await run.result()
+
+
+@pytest.mark.parametrize("context", [lambda c: {"who": c}, lambda c: {"tenant": "own", "order_id": c}])
+async def test_a_run_pauses_before_it_repeats_the_work_for_a_context_without_a_customer(context, server):
+    agent = shop()
+    assert "would now repeat" in await half_done(lambda each: agent.run("hello", deps=context(each)))
+    assert len(server.requests) == 1
+
+
+@pytest.mark.parametrize("context", [lambda s: {"tone": s}, lambda s: {"customer_id": 7, "company_name": s}])
+async def test_the_log_names_a_request_with_an_edited_setting(context, caplog):
+    async def body(settings, wait):
+        await agent.run("hello", deps=context(settings["text"]))
+        await wait()
+        return []
+
+    agent = shop()
+    _encoding.warn.cache_clear()
+    async with deployed({"text": "plain"}, {"text": "polite"}, body) as run:
+        await run.result()
+    assert "another context" in caplog.text
+
+
+async def test_a_run_pauses_before_it_repeats_a_request_although_it_has_had_a_retry(server):
+    @flotilla.step(retry=flotilla.Retry(attempts=1))
+    async def check() -> None:
+        if errors:
+            raise errors.pop()
+
+    @flotilla.workflow
+    async def loop() -> None:
+        try:
+            await check()
+        finally:
+            await echo(len(errors))
+        for each in list(order):
+            await agent.run("hello", instructions=each)
+            await approval("next")
+
+    agent, errors, order = shop(), [ConnectionError()], collections.UserList(["bob", "ann"])
+    async with asyncio.timeout(30), flotilla.Node([loop], memory=True) as node:
+        run = await node.start(loop)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        await deploy(run, order.reverse)
+        assert "would now repeat" in await reason_for_pause(run)
+    assert len(server.requests) == 1

@@ -202,14 +202,11 @@ class Changes:
                     helpers.append(item)
         return tuple.__new__(type(own), members.values()) if helpers and isinstance(own, tuple) else own, helpers
 
-    def _redirect_variables(self, own: object, given: dict[Any, Any]) -> None:
+    def _redirect_variables(self, own: object, aliases: Aliases) -> None:
         """A step inherits the workflow's context variables, through which it would change the original."""
-        members = public_members(self._context)
-        copies = {id(members[name]): given[name] for name in self._names if parts_of(members.get(name)) is not None}
-        copies |= {} if own is self._context else {id(self._context): own}
+        copies = self._aliases.counterparts(aliases) | ({} if own is self._context else {id(self._context): own})
         for variable, value in copy_context().items():
-            # Equal tuples, such as the empty one, may be one object by chance.
-            if id(value) in copies and (value is self._context or not isinstance(value, tuple)):
+            if id(value) in copies:
                 variable.set(copies[id(value)])
 
     def begin(self) -> Callable[[], dict[str, Any]]:
@@ -217,7 +214,8 @@ class Changes:
         aliases = self._aliases_of(own := self._copy(self._base))
         own, helpers = self._rebind(own, aliases)
         own_context.set(own)
-        self._redirect_variables(own, given := public_members(own))
+        self._redirect_variables(own, aliases)
+        given = public_members(own)
         before, nested_before = self._encoded(given), aliases.unrecorded_members()
         attributes, exact = all_members(own) | nested_before, {name: exact_data(given[name]) for name in before}
         shared, were_set = _shared_data(own, self._names, nested_before), set(_set_fields(own))

@@ -18,7 +18,7 @@ from ._captures import captured
 from ._context import encoded_members, public_members
 from ._decisions import decisions
 from ._replay import digest, local, retried_failures
-from ._subjects import HINT_DIGITS, HINTS_MAX, SECRET, scalars_of
+from ._subjects import HINT_DIGITS, HINTS_MAX, SECRET, scalars_of, warn_of_context
 
 _OTHER = "if it is another one, as for the customer whose work is redone"
 _EDITED = "if a deploy, a clock or a random value has caused the difference"
@@ -118,7 +118,7 @@ class _Places:
         self._asker, self._key = asker, f"request:{key}"
         self._skipped, self._unseen, self._lock = list[int](), itertools.count(), asyncio.Lock()
         #: The details and the hints of the records that requests with other ones have taken.
-        self._given_away = set[object]()
+        self._given_away: dict[object, _Call] = {}
         #: The records of the requests whose system prompts have changed, by their context.
         self._edited: dict[str, _Call] = {}
         #: The last positions of the details that follow the first changed request, with their times.
@@ -141,8 +141,9 @@ class _Places:
             if own != other:
                 if own in self._given_away:
                     await required("an agent").pause_and_wait(f"{taken}; {remedy}")
-                self._given_away.add(other)
-        if call.details in self._given_away and await self._is_new(call, recorded, place):
+                self._given_away[other] = recorded
+        own_record = self._given_away.get(call.details)
+        if own_record and not own_record.follows_undone_failure and await self._is_new(call, recorded, place):
             required("an agent").doubt(
                 f"{taken}, which would now repeat; that is right if an edited prompt equals a former one, "
                 f"or else {remedy}"
@@ -151,12 +152,10 @@ class _Places:
 
     async def _is_new(self, call: _Call, recorded: _Call, place: int) -> bool:
         """Whether the request had no record when it first followed the one that took its answer."""
-        if retried_failures():
-            return False
         return bool(await decisions().fixed(f"{self._key}:new", call.nonce == recorded.nonce, place))
 
     async def _check_changed(self, call: _Call, recorded: _Call, place: int) -> None:
-        """Pauses the run if the difference from a record is hardly an edit."""
+        """Pauses the run if the difference from a record is hardly an edit, or warns if it may be none."""
         if self._later is None:
             self._later = {}
             # The search records null at the first free position. Requests skip that, and later searches stop there.
@@ -170,8 +169,11 @@ class _Places:
         if own_place > place and (time == recorded.time or not call.has_context_of(recorded)):
             required("an agent").doubt(
                 f"a request of '{self._asker.name}' has taken the answer to a later one with the same messages, or to "
-                "one that is now missing; restore those requests and their order, or fork the run from the first one"
+                "one that is now missing; that is right if a deploy has edited it to equal that one, or else restore "
+                "those requests and their order, or fork the run from the first of them"
             )
+        elif not call.has_context_of(recorded):
+            warn_of_context(self._asker.name)
         elif own_place > place or sibling.prompt != recorded.prompt:
             warn(
                 f"requests of '{self._asker.name}' have the same messages and changed system prompts, so they match "
@@ -184,7 +186,7 @@ class _Places:
         # Among parallel requests, a redone one may have an earlier time than a record that it precedes.
         if place or call.is_delayed(recorded):
             return False
-        # A record without successors has messages of its own. Looking for one leaves that position empty.
+        # A record without a direct successor counts as unique. Looking for one leaves that position empty.
         return call.has_context_of(recorded) or await decisions().fixed(self._key, None, 1) is None
 
     async def _search(self, call: _Call, passed: list[int]) -> tuple[int, _Call]:

@@ -6,13 +6,15 @@ from collections.abc import Iterator
 from uuid import UUID
 
 from .._decoding import parse
+from .._encoding import warn
 from .._execution import required
 from ._context import all_members, encoded_members, is_client, public_members
 from ._replay import digest
 
-#: Matches the members that may identify a customer.
-_NAME = re.compile(r"(^|_)(id|name|email|user|customer|tenant|account)$")
-_OWNER = re.compile(r"user|customer|tenant|account")
+#: Matches the members that may identify something.
+_NAME = re.compile(r"(^|_)(id|name|username|email|user|customer|tenant|account)$")
+#: Matches the paths of those that identify a customer.
+_OWNER = re.compile(r"^$|user|customer|tenant|account")
 #: A longer digest would confirm a guessed password.
 HINT_DIGITS = 4
 HINTS_MAX = 50
@@ -20,30 +22,31 @@ HINTS_MAX = 50
 SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
 #: Matches the members that careless code draws in each execution, and the settings that deploys often edit.
 _PASSING = re.compile(
-    r"(^|[._])(request|trace|span|correlation|run|session|conversation|thread|model|prompt|instructions?)(_id|_name)?$"
+    r"(^|[._])(request|trace|span|correlation|run|session|conversation|thread|model|prompt)(_id|_name)?$"
 )
-_TIME = re.compile(r"\d{4}-\d\d-\d\d")
 _RANDOM = re.compile(r"[0-9a-f-]{32,36}")
-_SPACE = re.compile(r"\s")
+_WORD_START = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _DEPTH_MAX = 3
+#: A longer text is rather a prompt.
+_LENGTH_MAX = 64
 
 
-def _leaves(path: str, plain: object, depth: int) -> Iterator[tuple[str, object]]:
+def _snake_case(name: str) -> str:
+    return _WORD_START.sub("_", name).lower()
+
+
+def _ids(path: str, plain: object, depth: int) -> Iterator[tuple[str, object]]:
     if SECRET.search(path) or _PASSING.search(path):
         return
     if isinstance(plain, dict) and depth < _DEPTH_MAX:
         for key, item in itertools.islice(plain.items(), HINTS_MAX):
-            yield from _leaves(f"{path}.{key}", item, depth + 1)
-    elif isinstance(plain, str):
-        is_prose = not _is_name(path) and _SPACE.search(plain)
-        if not is_prose and not _TIME.match(plain) and (_OWNER.search(path) or not _RANDOM.fullmatch(plain)):
+            # Other keys are data, which the history must not show.
+            if key.isidentifier():
+                yield from _ids(f"{path}.{_snake_case(key)}", item, depth + 1)
+    elif type(plain) in (str, int) and len(text := str(plain)) <= _LENGTH_MAX:
+        is_named = not path or _NAME.search(path.rpartition(".")[2])
+        if is_named and (_OWNER.search(path) or not _RANDOM.fullmatch(text)):
             yield path, plain
-    elif type(plain) is int and _is_name(path):
-        yield path, plain
-
-
-def _is_name(path: str) -> bool:
-    return _NAME.search(path.rpartition(".")[2]) is not None
 
 
 def scalars_of(shared: object) -> tuple[dict[str, object], dict[str, object]]:
@@ -55,27 +58,45 @@ def scalars_of(shared: object) -> tuple[dict[str, object], dict[str, object]]:
             continue
         # A private number is usually a counter.
         if isinstance(item, str | UUID) or (isinstance(item, int) and name[0] != "_"):
-            (ids if _is_name(name) and name[0] != "_" else others)[name] = item
+            (ids if _NAME.search(name) and name[0] != "_" else others)[name] = item
     return ids, others
 
 
+def _ids_in(members: dict[str, bytes]) -> dict[str, object]:
+    named = [(_snake_case(str(name)), data) for name, data in members.items() if str(name).isidentifier()]
+    return dict(each for name, data in named for each in _ids(name, parse(data), 1))
+
+
 def subject_of(context: object, settings: dict[str, bytes] | None = None) -> dict[str, str]:
-    """Returns the short digests of the texts and the IDs in a context and in encoded settings, by their paths."""
-    encoded = encoded_members(members := public_members(context) or {"": context})
-    encoded |= encoded_members({name: scalars_of(item)[0] for name, item in members.items() if name not in encoded})
-    leaves = [
-        each for name, data in ((settings or {}) | encoded).items() for each in _leaves(str(name), parse(data), 1)
-    ]
-    leaves.sort(key=lambda each: not _is_name(each[0]))
-    return {path: digest(item)[:HINT_DIGITS] for path, item in leaves[:HINTS_MAX]}
+    """Returns the short digests of the IDs in a context and in encoded settings, by their paths."""
+    encoded = encoded_members(members := public_members(context))
+    shared = encoded_members({name: scalars_of(item)[0] for name, item in members.items() if name not in encoded})
+    # The other IDs in an object without JSON may outlive the run, and change.
+    ids = {path: item for path, item in _ids_in(shared).items() if _OWNER.search(path)}
+    ids |= _ids_in(settings or {}) | _ids_in(encoded)
+    if isinstance(context, str | int | UUID):
+        ids |= _ids("", context if isinstance(context, int) else str(context), 0)
+    paths = sorted(ids, key=lambda each: not _OWNER.search(each))
+    return {path: digest(ids[path])[:HINT_DIGITS] for path in paths[:HINTS_MAX]}
+
+
+def warn_of_context(asker: str) -> None:
+    """Follows a request that has taken a record with another context."""
+    warn(
+        f"a request of '{asker}' has taken the answer to one with another context, because they match by order; "
+        "that suits an edited setting or a random value, but not a loop that has reached another customer"
+    )
 
 
 def check_subject(asker: str, own: dict[str, str], recorded: dict[str, str]) -> None:
-    """Pauses the run if a value with the name of an ID has changed, or if all values have."""
+    """Pauses the run if a customer's ID has changed, or another ID in a context that names no customer."""
     common = [path for path in recorded if path in own]
-    changed = [path for path in common if own[path] != recorded[path]]
-    for path in [path for path in changed if _is_name(path) or changed == common][:1]:
+    decisive = [path for path in common if _OWNER.search(path)] or common
+    if changed := [path for path in decisive if own[path] != recorded[path]]:
+        where = changed[0] and f" in {changed[0]!r}"
         required("an agent").doubt(
-            f"a request of '{asker}' has taken the answer to one with another context{path and f' in {path!r}'}; "
+            f"a request of '{asker}' has taken the answer to one with another context{where}; "
             "that is right if a deploy or a random value has changed it, but not if a loop has reached another customer"
         )
+    elif any(own[path] != recorded[path] for path in common):
+        warn_of_context(asker)
