@@ -396,3 +396,18 @@ async def test_a_tool_may_reach_a_nested_list_of_its_context_through_a_context_v
 
     inner, ask = contextvars.ContextVar("inner"), asker("pydantic-ai", act, 1)
     assert await result_of(shop) == [["A"]]
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_tool_may_change_the_order_of_a_context_that_is_a_dict(name: str) -> None:
+    async def act(turns: dict[str, int], number: int) -> None:
+        first = next(iter(turns))
+        turns["added"] = 1
+        turns[first] = turns.pop(first)
+
+    async def shop(_: str) -> list[str]:
+        await ask(turns := {"ann": 0, "bob": 0, "cy": 0})
+        return [*turns]
+
+    ask = asker(name, act, 2)
+    assert await result_of(shop) == ["cy", "added", "ann", "bob"]

@@ -17,7 +17,7 @@ import test_pydantic_ai as typed
 from flotilla import _encoding, langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer, approval
 from flotilla.agents._bases import undone
-from shops import events_of, reason_for_pause
+from shops import deployed, events_of, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -232,3 +232,32 @@ async def test_a_retry_takes_the_failed_attempts_keys_and_items_out_of_members_t
 def test_an_undo_takes_only_its_own_element_out_of_a_set():
     doubts = []
     assert (undone("seen", {"x"}, {"a"}, {"a", "b"}, doubts), doubts) == ({"x", "b"}, [])
+
+
+@pytest.mark.parametrize(
+    "create",
+    [
+        lambda name: dataclasses.make_dataclass("Deps", [(name, int, 100)], slots=True)(),
+        lambda name: type("Deps", (), {name: 100})(),
+        lambda name: {name: 100},
+        lambda name: {"limits": {name: 100}},
+    ],
+)
+async def test_a_run_pauses_if_a_deploy_renames_a_member_that_a_tool_has_changed(create, caplog):
+    def pay(name, account):
+        if isinstance(account, dict):
+            account.get("limits", account)["budget"] -= 80
+        else:
+            account.budget -= 80
+
+    async def body(settings, wait):
+        await ask(create(settings["name"]))
+        await wait()
+        return []
+
+    ask = shop("openai-agents", pay, "a")
+    async with deployed({"name": "budget"}, {"name": "remaining"}, body) as run:
+        assert "renamed" in await reason_for_pause(run)
+        await run.resume(accept=True)
+        await run.result()
+    caplog.clear()

@@ -81,6 +81,17 @@ def _completed(path: str, base: Any, new: Any, touched: Any, replaced: list[str]
     return _filled(new, merged)
 
 
+def lost_path(path: str, base: object, touched: object) -> str | None:
+    """Returns the path of a part that the tool has found and changed, and that `base` lacks."""
+    if base is MISSING:
+        return None if touched == _checksum(MISSING) else path
+    if not isinstance(touched, dict) or isinstance(base, list | tuple | set) or (parts := parts_of(base)) is None:
+        return None
+    present = {repr(key): item for key, item in parts.items()}
+    paths = (lost_path(f"{path}/{key}", present.get(key, MISSING), each) for key, each in touched.items())
+    return next(filter(None, paths), None)
+
+
 def _redone() -> dict[int, tuple[object, int]]:
     """Returns the containers that calls have changed after a retry, with the number of retries by then."""
     return local("redone containers", dict)

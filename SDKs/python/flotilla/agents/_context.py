@@ -8,6 +8,7 @@ import contextlib
 import copy
 import functools
 import inspect
+import itertools
 import typing
 from collections.abc import Callable
 from contextvars import ContextVar, copy_context
@@ -24,8 +25,9 @@ from .._equal_values import SCALARS, lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, copied, parts_of
-from ._bases import note_change, on_current_base, relative_to, undone
+from ._bases import lost_path, note_change, on_current_base, relative_to, undone
 from ._globals import global_members
+from ._held_objects import refuse_rows, warn_of_holders
 from ._helpers import rebound, refers_to, release_copies
 from ._merges import MISSING, Merge, conflict
 from ._outlines import exact_data, is_opaque, outline, plain_objects
@@ -100,6 +102,13 @@ def _assign(context: Any, name: str, value: object) -> None:
             object.__delattr__(context, name)
     elif not isinstance(context, list | set):
         object.__setattr__(context, name, value)
+
+
+def _moved_keys(before: dict[Any, Any], after: dict[Any, Any]) -> list[Any]:
+    """Returns the keys to insert again at the end of a dict, if those of `before` have lost their places."""
+    former = iter(before)
+    last = [*itertools.dropwhile(lambda key: key in former, after)]
+    return last if any(key in before for key in last) else []
 
 
 def _set_fields(context: object) -> set[str]:
@@ -225,8 +234,11 @@ class Changes:
                 change: dict[str, Any] = {"version": self._base_versions[name]}
                 if value is MISSING:
                     return change
+                refuse_rows(name, value)
                 if name in before:
                     change |= relative_to(public_members(self._base).get(name), value, self._retries)
+                elif not isinstance(own, dict) and hasattr(type(own), name):
+                    change["isDeclared"] = True
                 # A merge fills the workflow's own containers, so their classes need no record.
                 kept = aliases.identities()
                 with contextlib.suppress(ValueError, TypeError):
@@ -271,14 +283,14 @@ class Changes:
                         "without clients, secrets, NaN or infinity"
                     )
             moves = aliases.moves({name: members[name] for name in after})
-            changes = {}
-            for name in given | members:
+            changes, last = {}, _moved_keys(given, after) if isinstance(own, dict) else []
+            for name in {name: None for name in given | members if name not in last} | dict.fromkeys(last):
                 value = members.get(name, MISSING)
                 is_shared = name not in after and own is not self._context
                 if is_shared and isinstance(getattr(type(own), str(name), None), functools.cached_property):
                     continue
                 is_changed = before.get(name) != after.get(name) or (name in after and exact[name] != exact_data(value))
-                if is_changed or (is_shared and given.get(name) is not members.get(name)):
+                if is_changed or name in last or (is_shared and given.get(name) is not members.get(name)):
                     changes[name] = describe(name, value, after.get(name), moves.get(name))
                 elif moves.get(name) or (name in after and name in _set_fields(own) - were_set):
                     # The workflow's equal value stays if this one cannot be restored.
@@ -286,9 +298,26 @@ class Changes:
                         changes[name] = describe(name, value, after[name], moves[name])
                 if name in changes and name in _set_fields(own) - were_set:
                     changes[name]["isSet"] = True
+                if name in last:
+                    changes[name]["isLast"] = True
+            others = {name: item for name, item in all_members(own).items() if name not in after}
+            warn_of_holders(
+                own, {name: members[name] for name in changes if name in after}, others, aliases.identities()
+            )
             return changes
 
         return recorded
+
+    def _has_lost(self, name: str, base: dict[Any, Any], change: dict[str, Any]) -> bool:
+        """Whether this code lacks a changed member. That pauses the run, as does a lost part of one."""
+        path = lost_path(name, base.get(name, MISSING), change["touched"]) if "touched" in change else None
+        path = name if "isDeclared" in change and not hasattr(self._base, name) else path
+        if path is not None:
+            required("a tool").doubt(
+                f"a recorded tool call has changed {path} of its context, which this code lacks; that is right if a "
+                "deploy has removed it, but a renamed one would lose the change"
+            )
+        return path == name
 
     def apply(self, changes: dict[str, Any]) -> None:
         """Merges recorded changes into the workflow's object."""
@@ -302,6 +331,9 @@ class Changes:
                 problem = f"the tools that change {name!r} of their context were recorded in another order"
                 required("a tool").doubt(problem)
                 raise WrongState(f"{problem}; fork the run from the first of them")
+            if self._has_lost(name, base, change):
+                self._versions[name] += 1
+                continue
             moves = change.get("moves", {})
             for source in filter(None, moves.values()):
                 if self._aliases.at(source) != originals.at(source):
@@ -317,6 +349,8 @@ class Changes:
             former |= dict.fromkeys(plans) | encoded_members({name: current[name] for name in plans if name in current})
         self.applied = changes
         for name, plan in plans.items():
+            if "isLast" in changes[name]:
+                _assign(self._context, name, MISSING)
             _assign(self._context, name, merged := plan())
             note_change(merged, changes[name])
             self._versions[name] += 1

@@ -20,6 +20,11 @@ def _application_modules(package: str, count: int) -> list[dict[str, Any]]:
     return found
 
 
+def application_modules(context: object) -> list[dict[str, Any]]:
+    """Returns the variables of each module of the application that a context belongs to."""
+    return _application_modules(type(context).__module__.partition(".")[0], len(sys.modules))
+
+
 def global_members(context: object, members: dict[Any, Any]) -> dict[Any, Any]:
     """Returns the containers that are variables of the application's modules."""
     containers = {
@@ -31,8 +36,7 @@ def global_members(context: object, members: dict[Any, Any]) -> dict[Any, Any]:
 
     def variables() -> dict[int, object]:
         # The table keeps the values alive, so that their IDs stay unique.
-        modules = _application_modules(package, len(sys.modules))
-        return {id(item): item for each in modules for item in list(each.values())}
+        return {id(item): item for each in application_modules(context) for item in list(each.values())}
 
     known = local(("globals", package), variables)
     return {name: item for name, item in containers.items() if id(item) in known}

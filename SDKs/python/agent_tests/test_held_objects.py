@@ -1,0 +1,74 @@
+"""Objects that a tool puts into its context, while a database session or a store holds them too."""
+
+import pytest
+import sqlmodel
+
+import flotilla
+from flotilla import _encoding
+from shops import SHOPS, result_of, started
+from test_context import Basket, asker
+
+pytestmark = pytest.mark.flotilla
+
+ACCOUNTS = {"ann": {"balance": 10}}
+
+
+class Order(sqlmodel.SQLModel, table=True):
+    id: int = sqlmodel.Field(primary_key=True)
+    status: str = "open"
+
+
+class Store:
+    def __init__(self) -> None:
+        self._rows = [{"balance": 10}]
+
+    def first(self):
+        return self._rows[0]
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_tool_cannot_keep_a_row_of_a_database_session(name, tmp_path):
+    async def act(basket: Basket, number: int) -> None:
+        with sqlmodel.Session(engine) as session:
+            session.add(Order(id=1))
+            basket.client = [session.get(Order, 1)]
+
+    async def shop(_: str) -> None:
+        await ask(Basket())
+
+    ask, engine = asker(name, act, 1), sqlmodel.create_engine(f"sqlite:///{tmp_path}/orders")
+    Order.metadata.create_all(engine)
+    async with started(shop, "", replays=False) as run:
+        with pytest.raises(flotilla.RunFailed, match="keep its ID"):
+            await run.result()
+    engine.dispose()
+
+
+async def test_a_tool_may_keep_a_model_of_a_table_that_no_session_has_seen():
+    async def act(basket: Basket, number: int) -> None:
+        basket.client = Order(id=1)
+
+    async def shop(_: str) -> int:
+        await ask(basket := Basket())
+        return basket.client.id
+
+    ask = asker("pydantic-ai", act, 1)
+    assert await result_of(shop) == 1
+
+
+@pytest.mark.parametrize(
+    ("find", "holder"),
+    [(lambda _: ACCOUNTS["ann"], "ACCOUNTS"), (Store.first, "client"), (lambda _: dict(ACCOUNTS["ann"]), None)],
+)
+async def test_the_log_names_a_store_whose_object_a_tool_keeps(find, holder, caplog):
+    async def act(basket: Basket, number: int) -> None:
+        basket.items.append(find(basket.client))
+
+    async def shop(_: str) -> None:
+        await ask(Basket(client=Store()))
+
+    ask = asker("openai-agents", act, 1)
+    _encoding.warn.cache_clear()
+    await result_of(shop)
+    assert f"an object of {holder}" in caplog.text if holder else "an object of" not in caplog.text
+    caplog.clear()
