@@ -2,21 +2,21 @@
 
 import base64
 import contextlib
-import copy
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import ormsgpack
 from langchain_core.messages import ToolMessage, message_to_dict, messages_from_dict
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
-from langgraph.types import Command, Send
+from langgraph.types import Command
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
 from .._execution import in_workflow
 from ..errors import Unencodable
-from ._aliases import fill, first_difference, parts_of
+from ._aliases import first_difference
 from ._calls import refuse
+from ._langgraph_messages import replaced
 from ._set_fields import lost_set_fields, with_set_fields
 
 _SERIALIZER = JsonPlusSerializer()
@@ -39,14 +39,7 @@ def shown_of(result: object) -> tuple[object, bool]:
 
 def _with_messages(value: Any, change: Callable[[ToolMessage], ToolMessage]) -> Any:
     """Returns a copy of a result in which each tool's message is changed."""
-    if isinstance(value, ToolMessage):
-        return change(value)
-    if isinstance(value, Send):
-        (own := copy.copy(value)).arg = _with_messages(value.arg, change)
-        return own
-    if isinstance(value, BaseModel | set) or not (parts := parts_of(value)):
-        return value
-    return fill(copy.copy(value), {key: _with_messages(item, change) for key, item in parts.items()}, value)
+    return replaced(value, lambda each: isinstance(each, ToolMessage), change)
 
 
 def dump(result: object) -> Any:

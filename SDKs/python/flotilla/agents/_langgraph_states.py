@@ -10,7 +10,6 @@ import logging
 from collections.abc import Collection, Iterator
 from typing import Any
 
-from langchain_core.messages import BaseMessage
 from langgraph.store.base import BaseStore
 from langgraph.types import Command
 
@@ -20,6 +19,7 @@ from ..errors import WrongState
 from ._agent_runs import noting
 from ._aliases import Aliases, attributes_of, containers_of, copied, fill, parts_of
 from ._context import encoded_members, is_client, public_members
+from ._langgraph_messages import Conversations, conversations, is_conversation, text_of
 from ._merges import Merge
 from ._outlines import is_opaque, outline
 from ._replay import local
@@ -79,7 +79,9 @@ class StateCopies:
     """The copies that one attempt gets."""
 
     def __init__(self, given: GivenState) -> None:
-        self.copies = {name: _copy(item) for name, item in given.bases.items()}
+        messages = _copied_messages(given.bases)
+        self.copies = {name: _copy(item, messages) for name, item in given.bases.items()}
+        self._conversations = Conversations(self.copies)
         self._before = {name: _content(item) for name, item in self.copies.items()}
         self._unwatched, self._members = _unwatched(self.copies), _members(self.copies)
         self._encoded = encoded_members(self._members)
@@ -94,10 +96,12 @@ class StateCopies:
             after = _content(self.copies[argument])
             changed = {name for name in before | after if before.get(name) != after.get(name)}
             # The tool may have got one member of the state, whose name is unknown here.
-            if changed - names and not any(
+            is_carried = changed <= names or any(
                 each == after or all(name in each and each[name] == after.get(name) for name in changed)
                 for each in carried
-            ):
+            )
+            # Nearly each update names the messages, for the tool's own one.
+            if not is_carried or (changed and not self._conversations.are_carried(tool, [result, updates])):
                 raise WrongState(
                     f"tool '{tool}' or parallel code has changed the state in place; "
                     "return a Command with the update, or give the tool inline=True"
@@ -108,11 +112,15 @@ class StateCopies:
                 warn(f"{path} has changed while tool '{tool}' ran, and a replay will lack that; give it inline=True")
         return [*self._edits(result)]
 
+    def with_references(self, result: object) -> tuple[Any, dict[str, str]]:
+        """Returns the result to record, and what `with_messages` needs."""
+        return self._conversations.with_references(result) if _commands(result) else (result, {})
+
     def _edits(self, result: object) -> Iterator[list[Any]]:
         after = encoded_members({path: self._members[path] for path in self._encoded}) if _updates(result) else {}
         changed = {path: data for path, data in after.items() if data != self._encoded[path]}
         for place, update in enumerate(_updates(result) if changed else ()):
-            for name, data in encoded_members({k: v for k, v in update.items() if not _is_conversation(v)}).items():
+            for name, data in encoded_members({k: v for k, v in update.items() if not is_conversation(v)}).items():
                 for path, own in ((each, self._members[each]) for each in changed):
                     is_named = path.partition(".")[2] in ("", name)
                     if is_named and changed[path] == data and type(update[name]) is type(own):
@@ -128,17 +136,16 @@ def _updates(result: object) -> list[dict[str, Any]]:
     return [each.update for each in _commands(result) if isinstance(each.update, dict)]
 
 
-def _is_conversation(value: object) -> bool:
-    return isinstance(value, list) and bool(value) and isinstance(value[0], BaseMessage)
+def _copy(state: object, copies: dict[int, Any] | None = None) -> Any:
+    """Shares the messages, which are too many to copy deeply for each call, unless `copies` has them by their IDs."""
+    messages = {id(message): message for each in conversations(state).values() for message in each}
+    return copied(state, messages | (copies or {}))
 
 
-def _conversations(state: object) -> list[Any]:
-    return [each for each in (state, *(parts_of(state) or {}).values()) if _is_conversation(each)]
-
-
-def _copy(state: object) -> Any:
-    """Shares the messages, which are too many to copy for each call."""
-    return copied(state, {id(message): message for each in _conversations(state) for message in each})
+def _copied_messages(given: dict[str, Any]) -> dict[int, Any]:
+    """Returns shallow copies, except of those that LangGraph has yet to give an ID."""
+    messages = (each for state in given.values() for messages in conversations(state).values() for each in messages)
+    return {id(each): copy.copy(each) for each in messages if getattr(each, "id", None)}
 
 
 def _members(given: dict[str, Any]) -> dict[str, Any]:
@@ -149,7 +156,7 @@ def _members(given: dict[str, Any]) -> dict[str, Any]:
     return {
         path: item
         for path, item in members.items()
-        if parts_of(item) is not None and not isinstance(item, tuple) and not _conversations(item)
+        if parts_of(item) is not None and not isinstance(item, tuple) and not conversations(item)
     }
 
 
@@ -165,7 +172,8 @@ def _objects_in(value: object) -> list[object]:
 
 def _content(state: Any) -> dict[str, bytes]:
     parts = {} if is_opaque(state) else _parts(state)
-    content = encoded_members({name: _texts(item) if _is_conversation(item) else item for name, item in parts.items()})
+    texts = {name: hash(tuple(map(text_of, item))) for name, item in parts.items() if is_conversation(item)}
+    content = encoded_members(parts | texts)
     # An object without JSON is shared, and only its own data show a change.
     for name, item in parts.items():
         if name not in content:
@@ -181,14 +189,9 @@ def _unwatched(given: dict[str, Any]) -> dict[str, str]:
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
             for key, item in _parts(state).items():
-                for place, each in enumerate(() if _is_conversation(item) else _objects_in(item)):
+                for place, each in enumerate(() if is_conversation(item) else _objects_in(item)):
                     is_service = isinstance(each, BaseStore | logging.Logger) or is_client(each)
                     for attribute, value in () if is_service else attributes_of(each).items():
                         owner = f"{type(each).__name__} number {place + 1}" if place else type(each).__name__
                         data[f"{attribute} of the {owner} in '{key or name}'"] = outline(value)
     return data
-
-
-def _texts(messages: Any) -> int:
-    """Stands for a conversation within this process. LangGraph may give a message its ID meanwhile."""
-    return hash(tuple(repr(getattr(each, "__dict__", {}) | {"id": None}) for each in messages))

@@ -44,6 +44,7 @@ from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
 from ._langgraph_inputs import inputs_of
+from ._langgraph_messages import with_messages
 from ._langgraph_nodes import once
 from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
@@ -260,6 +261,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             if options.inline:
                 return outcome
             loaded = load(deepcopy(outcome))
+            if places := outcome.get("places"):
+                loaded = with_messages(loaded, places, state.bases)
             if edits := outcome.get("edits"):
                 state.merge(call.name, loaded, edits, run and (run.task_id, versioned), run)
             return loaded
@@ -408,7 +411,8 @@ async def _call(
         arguments.check(result)
         for check in checks:
             check()
-        return dump(result) | ({"edits": edits} if edits else {})
+        result, places = states.with_references(result)
+        return dump(result) | {name: item for name, item in {"edits": edits, "places": places}.items() if item}
 
     return await call_tool(
         call,
