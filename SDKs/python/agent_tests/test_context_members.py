@@ -411,3 +411,38 @@ async def test_a_tool_may_change_the_order_of_a_context_that_is_a_dict(name: str
 
     ask = asker(name, act, 2)
     assert await result_of(shop) == ["cy", "added", "ann", "bob"]
+
+
+async def test_a_new_order_of_a_dict_records_none_of_its_values() -> None:
+    async def act(members: dict[str, Any], number: int) -> None:
+        members.update({name: members.pop(name) for name in ("client", "large")})
+
+    async def shop(_: str) -> list[str]:
+        await ask(members := {"large": "x" * 5_000_000, "client": Line(), "count": 0})
+        return [*members]
+
+    ask = asker("openai-agents", act, 1)
+    assert await result_of(shop) == ["count", "client", "large"]
+
+
+async def test_only_a_tool_computes_a_cached_property_or_fills_a_slot() -> None:
+    @dataclasses.dataclass(slots=True)
+    class Slotted:
+        receipt: str = dataclasses.field(init=False)
+        count: int = 0
+
+    class Deps(Slotted):
+        @functools.cached_property
+        def profile(self) -> str:
+            computed.append(1)
+            return "gold"
+
+    async def act(deps: Deps, number: int) -> None:
+        deps.receipt = deps.profile
+
+    async def shop(_: str) -> str:
+        await ask(deps := Deps())
+        return deps.receipt
+
+    ask, computed = asker("openai-agents", act, 1), collections.UserList()
+    assert (await result_of(shop), len(computed)) == ("gold", 1)

@@ -1,18 +1,24 @@
 """The messages of the state that a plain tool of LangGraph returns or changes."""
 
+import pydantic
 import pytest
 from langchain.agents import AgentState, create_agent
-from langchain_core.messages import AIMessage, HumanMessage, RemoveMessage, ToolMessage
+from langchain_core.messages import AIMessage, AnyMessage, HumanMessage, RemoveMessage, ToolMessage
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolRuntime
 from langgraph.types import Command, Send
 
 import flotilla
 from flotilla.langgraph import tool
-from shops import deployed, result_of, started
+from shops import deployed, reason_for_pause, result_of, started
 from test_langgraph import chat
 
 pytestmark = pytest.mark.flotilla
+
+
+@pydantic.dataclasses.dataclass
+class Handoff:
+    messages: list[AnyMessage]
 
 
 def acting(act, name="act", **command):
@@ -30,7 +36,7 @@ def texts(state):
     return [each.content for each in state["messages"] if each.type in ("system", "human")]
 
 
-async def after_deploy(graph, before, after):
+async def after_deploy(graph, before, after, outcome=flotilla.Run.result):
     async def body(settings, wait):
         state = await graph.ainvoke(
             {"messages": [*(("system", each) for each in settings["prompts"]), ("user", "act")]}
@@ -39,7 +45,7 @@ async def after_deploy(graph, before, after):
         return texts(state)
 
     async with deployed({"prompts": before}, {"prompts": after}, body) as run:
-        return await run.result()
+        return await outcome(run)
 
 
 @pytest.mark.parametrize("prompts", [["new"], ["new", "old"], ["old", "new"], []])
@@ -78,7 +84,15 @@ def redact(messages):
     messages[0].content = "****"
 
 
-@pytest.mark.parametrize("act", [redact, lambda all: all.insert(0, HumanMessage("note")), lambda all: all.clear()])
+@pytest.mark.parametrize(
+    "act",
+    [
+        redact,
+        lambda all: all.insert(0, HumanMessage("note")),
+        lambda all: all.append({"role": "user", "content": "note"}),
+        lambda all: all.clear(),
+    ],
+)
 async def test_a_command_that_lacks_a_change_of_the_messages_is_refused(act):
     async def ask(script):
         await agent.ainvoke({"messages": [("user", script)]})
@@ -93,6 +107,7 @@ async def test_a_command_that_lacks_a_change_of_the_messages_is_refused(act):
     ("act", "expected"),
     [
         (lambda all: redact(all) or all[:1], ["****", "act other"]),
+        (lambda all: all[0].additional_kwargs.update(seen=True) or all[:1], ["4111", "act other"]),
         (lambda all: redact(all) or all, ["****", "act other"]),
         (lambda all: all.append(HumanMessage("note")) or all, ["4111", "act other", "note"]),
         (lambda all: all.append(("user", "note")) or all, ["4111", "act other", "note"]),
@@ -116,3 +131,20 @@ async def test_a_command_keeps_apart_two_messages_with_one_id():
 
     agent = create_agent(chat(), [acting(list)], state_schema=Drafts)
     assert await result_of(ask, "act") == ["act"]
+
+
+async def test_a_run_pauses_if_a_deploy_edits_a_removed_message_and_adds_another(caplog):
+    agent = create_agent(chat(), [acting(lambda messages: [RemoveMessage(messages[0].id)])])
+    assert "refers to a message" in await after_deploy(agent, ["old"], ["new", "added"], reason_for_pause)
+    caplog.clear()
+
+
+async def test_a_handoff_may_send_a_class_that_validates_its_messages():
+    @tool
+    async def act(runtime: ToolRuntime) -> Command:
+        """Hands over."""
+        return Command(goto=Send("billing", Handoff(runtime.state["messages"][:1])), graph=Command.PARENT)
+
+    graph = StateGraph(MessagesState).add_node("triage", create_agent(chat(), [act])).add_edge(START, "triage")
+    graph.add_node("billing", lambda handoff: {"messages": [("user", f"got {handoff.messages[0].content}")]})
+    assert (await after_deploy(graph.compile(), [], []))[-1] == "got act"

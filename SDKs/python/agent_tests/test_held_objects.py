@@ -26,22 +26,28 @@ class Store:
         return self._rows[0]
 
 
+@pytest.fixture
+def session(tmp_path):
+    Order.metadata.create_all(engine := sqlmodel.create_engine(f"sqlite:///{tmp_path}/orders"))
+    with sqlmodel.Session(engine) as opened:
+        opened.add(Order(id=1))
+        opened.commit()
+        yield opened
+    engine.dispose()
+
+
 @pytest.mark.parametrize("name", SHOPS)
-async def test_a_tool_cannot_keep_a_row_of_a_database_session(name, tmp_path):
+async def test_a_tool_cannot_keep_a_row_of_a_database_session(name, session):
     async def act(basket: Basket, number: int) -> None:
-        with sqlmodel.Session(engine) as session:
-            session.add(Order(id=1))
-            basket.client = [session.get(Order, 1)]
+        basket.client = [session.get(Order, 1)]
 
     async def shop(_: str) -> None:
         await ask(Basket())
 
-    ask, engine = asker(name, act, 1), sqlmodel.create_engine(f"sqlite:///{tmp_path}/orders")
-    Order.metadata.create_all(engine)
+    ask = asker(name, act, 1)
     async with started(shop, "", replays=False) as run:
         with pytest.raises(flotilla.RunFailed, match="keep its ID"):
             await run.result()
-    engine.dispose()
 
 
 async def test_a_tool_may_keep_a_model_of_a_table_that_no_session_has_seen():
@@ -71,4 +77,20 @@ async def test_the_log_names_a_store_whose_object_a_tool_keeps(find, holder, cap
     _encoding.warn.cache_clear()
     await result_of(shop)
     assert f"an object of {holder}" in caplog.text if holder else "an object of" not in caplog.text
+    caplog.clear()
+
+
+async def test_the_log_names_a_row_of_a_closed_session(session, caplog):
+    async def act(basket: Basket, number: int) -> None:
+        with session:
+            basket.client = session.get(Order, 1)
+
+    async def shop(_: str) -> str:
+        await ask(basket := Basket())
+        return basket.client.status
+
+    ask = asker("pydantic-ai", act, 1)
+    _encoding.warn.cache_clear()
+    assert await result_of(shop) == "open"
+    assert "as a new row" in caplog.text
     caplog.clear()

@@ -173,6 +173,8 @@ async def half_done(ask):
         lambda c: f"{c} Lee",
         lambda c: ord(c[0]),
         lambda c: {"orderId": ord(c[0])},
+        lambda c: {"tenant_id": "own", "email": c},
+        lambda c: {"tenant_id": "own", "order_id": c},
         lambda c: {"username": c, "language": "en"},
         lambda c: {"shop": "own", "customer": {"name": c}},
     ],
@@ -310,14 +312,22 @@ async def test_a_retry_may_correct_a_name_in_the_context_of_a_failed_request(ser
         await run.result()
 
 
-@pytest.mark.parametrize("context", [lambda c: {"who": c}, lambda c: {"tenant": "own", "order_id": c}])
+@pytest.mark.parametrize("context", [lambda c: {"who": c}, lambda c: {"user": "own", "order_id": c}])
 async def test_a_run_pauses_before_it_repeats_the_work_for_a_context_without_a_customer(context, server):
     agent = shop()
     assert "would now repeat" in await half_done(lambda each: agent.run("hello", deps=context(each)))
     assert len(server.requests) == 1
 
 
-@pytest.mark.parametrize("context", [lambda s: {"tone": s}, lambda s: {"customer_id": 7, "company_name": s}])
+@pytest.mark.parametrize(
+    "context",
+    [
+        lambda s: f"Be {s}.",
+        lambda s: f"2027-01-0{len(s)}",
+        lambda s: {"tone": s},
+        lambda s: {"customer_id": 7, "company_name": s},
+    ],
+)
 async def test_the_log_names_a_request_with_an_edited_setting(context, caplog):
     async def body(settings, wait):
         await agent.run("hello", deps=context(settings["text"]))

@@ -27,9 +27,9 @@ from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, copied, parts_of
 from ._bases import lost_path, note_change, on_current_base, relative_to, undone
 from ._globals import global_members
-from ._held_objects import refuse_rows, warn_of_holders
+from ._held_objects import check_rows, warn_of_holders
 from ._helpers import rebound, refers_to, release_copies
-from ._merges import MISSING, Merge, conflict
+from ._merges import MISSING, Merge, Plan, conflict
 from ._outlines import exact_data, is_opaque, outline, plain_objects
 from ._replay import local, retried_failures
 from ._set_fields import lost_set_fields, with_set_fields
@@ -234,7 +234,7 @@ class Changes:
                 change: dict[str, Any] = {"version": self._base_versions[name]}
                 if value is MISSING:
                     return change
-                refuse_rows(name, value)
+                check_rows(name, value)
                 if name in before:
                     change |= relative_to(public_members(self._base).get(name), value, self._retries)
                 elif not isinstance(own, dict) and hasattr(type(own), name):
@@ -283,14 +283,14 @@ class Changes:
                         "without clients, secrets, NaN or infinity"
                     )
             moves = aliases.moves({name: members[name] for name in after})
-            changes, last = {}, _moved_keys(given, after) if isinstance(own, dict) else []
+            changes, last = {}, _moved_keys(given, members) if isinstance(own, dict) else []
             for name in {name: None for name in given | members if name not in last} | dict.fromkeys(last):
                 value = members.get(name, MISSING)
                 is_shared = name not in after and own is not self._context
                 if is_shared and isinstance(getattr(type(own), str(name), None), functools.cached_property):
                     continue
                 is_changed = before.get(name) != after.get(name) or (name in after and exact[name] != exact_data(value))
-                if is_changed or name in last or (is_shared and given.get(name) is not members.get(name)):
+                if is_changed or (is_shared and given.get(name) is not members.get(name)):
                     changes[name] = describe(name, value, after.get(name), moves.get(name))
                 elif moves.get(name) or (name in after and name in _set_fields(own) - were_set):
                     # The workflow's equal value stays if this one cannot be restored.
@@ -299,7 +299,9 @@ class Changes:
                 if name in changes and name in _set_fields(own) - were_set:
                     changes[name]["isSet"] = True
                 if name in last:
-                    changes[name]["isLast"] = True
+                    changes[name] = (changes.get(name) or describe(name, MISSING, None, None) | {"isSame": True}) | {
+                        "isLast": True
+                    }
             others = {name: item for name, item in all_members(own).items() if name not in after}
             warn_of_holders(
                 own, {name: members[name] for name in changes if name in after}, others, aliases.identities()
@@ -311,11 +313,11 @@ class Changes:
     def _has_lost(self, name: str, base: dict[Any, Any], change: dict[str, Any]) -> bool:
         """Whether this code lacks a changed member. That pauses the run, as does a lost part of one."""
         path = lost_path(name, base.get(name, MISSING), change["touched"]) if "touched" in change else None
-        path = name if "isDeclared" in change and not hasattr(self._base, name) else path
+        path = name if "isDeclared" in change and name not in base and not hasattr(type(self._base), name) else path
         if path is not None:
             required("a tool").doubt(
                 f"a recorded tool call has changed {path} of its context, which this code lacks; that is right if a "
-                "deploy has removed it, but a renamed one would lose the change"
+                "deploy has removed it, but one that is renamed or has a random key would lose the change"
             )
         return path == name
 
@@ -323,7 +325,7 @@ class Changes:
         """Merges recorded changes into the workflow's object."""
         if not changes:
             return
-        base, current, plans = public_members(self._base), public_members(self._context), {}
+        base, current, plans = public_members(self._base), public_members(self._context), dict[str, Plan]()
         originals = self._aliases_of(self._base)
         for name, change in changes.items():
             if change["version"] != self._base_versions[name]:
@@ -333,6 +335,9 @@ class Changes:
                 raise WrongState(f"{problem}; fork the run from the first of them")
             if self._has_lost(name, base, change):
                 self._versions[name] += 1
+                continue
+            if "isSame" in change:
+                plans[name] = functools.partial(current.get, name, MISSING)
                 continue
             moves = change.get("moves", {})
             for source in filter(None, moves.values()):

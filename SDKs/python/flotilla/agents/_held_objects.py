@@ -16,14 +16,20 @@ from ._globals import application_modules
 _VISITS_MAX = 20_000
 
 
-def refuse_rows(name: str, member: object) -> None:
+def check_rows(name: str, member: object) -> None:
     """A row of SQLModel comes back equal from JSON, but its session would not save the changes of that copy."""
     for each in containers_of({name: member}):
-        if (state := getattr(each, "__dict__", {}).get("_sa_instance_state")) is not None and not state.transient:
+        if (state := getattr(each, "__dict__", {}).get("_sa_instance_state")) is None or state.transient:
+            continue
+        if state.session is not None and state.obj() is each:
             raise Unencodable(
                 f"a tool has put a row of a database session into {name!r} of its context, and that session would "
                 "not save the changes of later calls; keep its ID, and load the row in each tool"
             )
+        warn(
+            f"a tool has put a row of a database into {name!r} of its context, and a session would take the copy "
+            "of a later call as a new row; to change it, keep its ID, and load it in each tool"
+        )
 
 
 def _is_mutable(container: Any) -> bool:

@@ -6,14 +6,16 @@ A deploy that edits a message also changes its ID, so a recorded copy would come
 import collections
 import contextlib
 import copy
+import dataclasses
 from collections.abc import Callable
 from typing import Any
 
 from langchain_core.messages import BaseMessage, RemoveMessage
-from langgraph.types import Send
+from langgraph.types import Command, Overwrite, Send
 from pydantic import BaseModel
 
 from .._encoding import warn
+from .._execution import required
 from ._aliases import fill, parts_of
 
 _REFERENCE = "flotilla.message"
@@ -46,23 +48,29 @@ def conversations(state: object) -> dict[object, Any]:
 
 def text_of(message: object) -> int:
     """Stands for a message within this process. LangGraph may give it its ID meanwhile."""
-    return hash(repr(getattr(message, "__dict__", {}) | {"id": None}))
+    return hash(repr(vars(message) | {"id": None} if isinstance(message, BaseMessage) else message))
 
 
 def _is_message(value: object) -> bool:
     return isinstance(value, BaseMessage)
 
 
-def _by_place(given: dict[str, Any]) -> dict[str, BaseMessage]:
-    """Counts the messages of each type from the end, where a deploy's added instructions shift none."""
-    places = {}
+def copied_messages(given: dict[str, Any]) -> dict[int, Any]:
+    """Returns copies by the originals' identities, except of the messages that LangGraph has yet to give an ID."""
+    copies = {id(each): copy.copy(each) for group in _groups(given).values() for each in group if each.id}
+    for members in map(vars, copies.values()):
+        members |= {name: item.copy() for name, item in members.items() if type(item) in (dict, list)}
+    return copies
+
+
+def _groups(given: dict[str, Any]) -> dict[str, list[BaseMessage]]:
+    """Returns the messages by their conversation and their type, so that a deploy's added instructions shift few."""
+    groups = collections.defaultdict(list)
     for name, state in given.items():
         for key, messages in conversations(state).items():
-            counts = collections.Counter[str]()
-            for each in filter(_is_message, reversed(messages)):
-                counts[each.type] += 1
-                places[f"{name}/{key}/{each.type}/{counts[each.type]}"] = each
-    return places
+            for each in filter(_is_message, messages):
+                groups[f"{name}/{key}/{each.type}"].append(each)
+    return groups
 
 
 class Conversations:
@@ -71,18 +79,25 @@ class Conversations:
     def __init__(self, given: dict[str, Any]) -> None:
         self._lists = [(each, [*each]) for state in given.values() for each in conversations(state).values()]
         self._texts = {id(each): text_of(each) for _, messages in self._lists for each in messages}
-        by_place = _by_place(given)
-        uses = collections.Counter({id(each): each.id for each in by_place.values()}.values())
-        self._places = {each.id: place for place, each in by_place.items() if each.id and uses[each.id] == 1}
+        groups = _groups(given)
+        uses = collections.Counter({id(each): each.id for group in groups.values() for each in group}.values())
+        self._places = {
+            each.id: [name, index, len(group)]
+            for name, group in groups.items()
+            for index, each in enumerate(group)
+            if each.id and uses[each.id] == 1
+        }
 
     def are_carried(self, tool: str, result: object) -> bool:
         """Whether a result has each change that the tool has made in place."""
-        carried: list[BaseMessage] = []
-        replaced(result, _is_message, carried.append)
+        carried: list[object] = []
+        # A reducer also takes a dict, a tuple or a text as a message.
+        plain = [each for after, _ in self._lists for each in after if not _is_message(each)]
+        kinds = set(map(type, plain))
+        replaced(result, lambda each: _is_message(each) or (type(each) in kinds and each in plain), carried.append)
         texts = set(map(text_of, carried))
-        for items, before in self._lists:
-            is_extended = [*map(id, items[: len(before)])] == [*map(id, before)]
-            after = [*filter(_is_message, items)]
+        for after, before in self._lists:
+            is_extended = [*map(id, after[: len(before)])] == [*map(id, before)]
             changed = {text for each in after if (text := text_of(each)) != self._texts.get(id(each))}
             if not changed <= texts:
                 return False
@@ -92,38 +107,51 @@ class Conversations:
                 warn(f"tool '{tool}' has removed or moved messages in place, which their reducer may ignore")
         return True
 
-    def with_references(self, result: object) -> tuple[Any, dict[str, str]]:
+    def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
         """Returns a result with references to the unchanged messages, and the places of the IDs that it has."""
-        places: dict[str, str] = {}
+        places: dict[str, Any] = {}
 
-        def refer(message: BaseMessage) -> object:
-            if message.id not in self._places:
+        def is_leaf(value: object) -> bool:
+            # The application's class may validate its messages.
+            return _is_message(value) or (
+                dataclasses.is_dataclass(value) and not isinstance(value, Command | Overwrite)
+            )
+
+        def refer(message: object) -> object:
+            if not isinstance(message, BaseMessage) or message.id not in self._places:
                 return message
             places[message.id] = self._places[message.id]
             return {_REFERENCE: message.id} if self._texts.get(id(message)) == text_of(message) else message
 
         # `dump` refuses a result that contains itself.
         with contextlib.suppress(RecursionError):
-            bare = replaced(result, _is_message, refer)
+            bare = replaced(result, is_leaf, refer)
             return bare if places else result, places
         return result, {}
 
 
-def with_messages(result: object, places: dict[str, str], given: dict[str, Any]) -> Any:
+def with_messages(tool: str, result: object, places: dict[str, Any], given: dict[str, Any]) -> Any:
     """Undoes `with_references` with the present messages, by their IDs or else by their places."""
-    by_place = _by_place(given)
-    by_id = {each.id: each for each in by_place.values()}
+    groups = _groups(given)
+    by_id = {each.id: each for group in groups.values() for each in group}
+
+    def edited(name: str, index: int, count: int) -> BaseMessage | None:
+        """Returns the message in a place, or None if a deploy has removed it."""
+        group = groups.get(name, [])
+        if len(group) != count and any(each.id not in places for each in group):
+            required("a tool").doubt(
+                f"the recorded result of tool '{tool}' refers to a message that the state lacks, and the number of "
+                "messages of its type has changed; if you accept that, it refers to the one in that position"
+            )
+        return group[index] if index < len(group) and group[index].id not in places else None
 
     def matches(value: object) -> bool:
         return value.id in places if isinstance(value, BaseMessage) else type(value) is dict and _REFERENCE in value
 
     def resolve(value: Any) -> object:
         recorded = value[_REFERENCE] if isinstance(value, dict) else value.id
-        if (present := by_id.get(recorded)) is None:
-            present = by_place.get(places[recorded])
-            if present is None or present.id in places:
-                # A deploy has removed that message.
-                return None
+        if (present := by_id.get(recorded) or edited(*places[recorded])) is None:
+            return None
         return present if isinstance(value, dict) else value.model_copy(update={"id": present.id})
 
     return replaced(result, matches, resolve)

@@ -19,7 +19,7 @@ from ..errors import WrongState
 from ._agent_runs import noting
 from ._aliases import Aliases, attributes_of, containers_of, copied, fill, parts_of
 from ._context import encoded_members, is_client, public_members
-from ._langgraph_messages import Conversations, conversations, is_conversation, text_of
+from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
 from ._merges import Merge
 from ._outlines import is_opaque, outline
 from ._replay import local
@@ -79,7 +79,7 @@ class StateCopies:
     """The copies that one attempt gets."""
 
     def __init__(self, given: GivenState) -> None:
-        messages = _copied_messages(given.bases)
+        messages = copied_messages(given.bases)
         self.copies = {name: _copy(item, messages) for name, item in given.bases.items()}
         self._conversations = Conversations(self.copies)
         self._before = {name: _content(item) for name, item in self.copies.items()}
@@ -112,7 +112,7 @@ class StateCopies:
                 warn(f"{path} has changed while tool '{tool}' ran, and a replay will lack that; give it inline=True")
         return [*self._edits(result)]
 
-    def with_references(self, result: object) -> tuple[Any, dict[str, str]]:
+    def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
         """Returns the result to record, and what `with_messages` needs."""
         return self._conversations.with_references(result) if _commands(result) else (result, {})
 
@@ -140,12 +140,6 @@ def _copy(state: object, copies: dict[int, Any] | None = None) -> Any:
     """Shares the messages, which are too many to copy deeply for each call, unless `copies` has them by their IDs."""
     messages = {id(message): message for each in conversations(state).values() for message in each}
     return copied(state, messages | (copies or {}))
-
-
-def _copied_messages(given: dict[str, Any]) -> dict[int, Any]:
-    """Returns shallow copies, except of those that LangGraph has yet to give an ID."""
-    messages = (each for state in given.values() for messages in conversations(state).values() for each in messages)
-    return {id(each): copy.copy(each) for each in messages if getattr(each, "id", None)}
 
 
 def _members(given: dict[str, Any]) -> dict[str, Any]:

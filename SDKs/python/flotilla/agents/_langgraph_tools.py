@@ -262,7 +262,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 return outcome
             loaded = load(deepcopy(outcome))
             if places := outcome.get("places"):
-                loaded = with_messages(loaded, places, state.bases)
+                loaded = with_messages(call.name, loaded, places, state.bases)
             if edits := outcome.get("edits"):
                 state.merge(call.name, loaded, edits, run and (run.task_id, versioned), run)
             return loaded

@@ -13,8 +13,9 @@ from ._replay import digest
 
 #: Matches the members that may identify something.
 _NAME = re.compile(r"(^|_)(id|name|username|email|user|customer|tenant|account)$")
-#: Matches the paths of those that identify a customer.
-_OWNER = re.compile(r"^$|user|customer|tenant|account")
+#: Match the paths of those that identify a person, or also an organization. A context may be one value.
+_PERSON = re.compile(r"^$|user|customer|(^|\.)email$")
+_OWNER = re.compile(f"{_PERSON.pattern}|tenant|account")
 #: A longer digest would confirm a guessed password.
 HINT_DIGITS = 4
 HINTS_MAX = 50
@@ -25,6 +26,8 @@ _PASSING = re.compile(
     r"(^|[._])(request|trace|span|correlation|run|session|conversation|thread|model|prompt)(_id|_name)?$"
 )
 _RANDOM = re.compile(r"[0-9a-f-]{32,36}")
+_DATE = re.compile(r"\d{4}-\d\d-\d\d")
+_SENTENCE = re.compile(r"[.!?]$|\n")
 _WORD_START = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _DEPTH_MAX = 3
 #: A longer text is rather a prompt.
@@ -44,8 +47,8 @@ def _ids(path: str, plain: object, depth: int) -> Iterator[tuple[str, object]]:
             if key.isidentifier():
                 yield from _ids(f"{path}.{_snake_case(key)}", item, depth + 1)
     elif type(plain) in (str, int) and len(text := str(plain)) <= _LENGTH_MAX:
-        is_named = not path or _NAME.search(path.rpartition(".")[2])
-        if is_named and (_OWNER.search(path) or not _RANDOM.fullmatch(text)):
+        is_named = _NAME.search(path.rpartition(".")[2]) if path else not _SENTENCE.search(text)
+        if is_named and not _DATE.match(text) and (_OWNER.search(path) or not _RANDOM.fullmatch(text)):
             yield path, plain
 
 
@@ -89,9 +92,9 @@ def warn_of_context(asker: str) -> None:
 
 
 def check_subject(asker: str, own: dict[str, str], recorded: dict[str, str]) -> None:
-    """Pauses the run if a customer's ID has changed, or another ID in a context that names no customer."""
+    """Pauses the run if a customer's ID has changed, or another ID in a context that names no person."""
     common = [path for path in recorded if path in own]
-    decisive = [path for path in common if _OWNER.search(path)] or common
+    decisive = [*filter(_OWNER.search, common)] if any(map(_PERSON.search, common)) else common
     if changed := [path for path in decisive if own[path] != recorded[path]]:
         where = changed[0] and f" in {changed[0]!r}"
         required("an agent").doubt(
