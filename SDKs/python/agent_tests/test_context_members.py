@@ -4,6 +4,7 @@ import asyncio
 import collections
 import contextvars
 import dataclasses
+import datetime
 import functools
 import types
 from typing import Any, NamedTuple
@@ -42,6 +43,24 @@ class Stats:
 class Line:
     def __init__(self, inner: object = None) -> None:
         self.inner, self.is_refunded = inner, False
+
+
+@dataclasses.dataclass
+class Entity:
+    id: int
+    refunds: list[int] = dataclasses.field(default_factory=list)
+    note: Any = None
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Entity) and other.id == self.id
+
+    def __hash__(self) -> int:
+        return self.id
+
+
+@dataclasses.dataclass
+class Desk:
+    order: Entity
 
 
 def tree() -> Any:
@@ -446,3 +465,29 @@ async def test_only_a_tool_computes_a_cached_property_or_fills_a_slot() -> None:
 
     ask, computed = asker("openai-agents", act, 1), collections.UserList()
     assert (await result_of(shop), len(computed)) == ("gold", 1)
+
+
+@pytest.mark.usefixtures("hidden_changes")
+@pytest.mark.parametrize("name", SHOPS)
+async def test_parallel_changes_of_an_object_count_although_its_equality_ignores_them(name: str) -> None:
+    async def act(desk: Desk, number: int) -> None:
+        desk.order.refunds.append(number)
+
+    async def shop(_: str) -> list[int]:
+        await ask(desk := Desk(Entity(1)))
+        return sorted(desk.order.refunds)
+
+    ask = asker(name, act, 3)
+    assert await result_of(shop) == [0, 1, 2]
+
+
+async def test_a_field_keeps_its_class_although_equality_ignores_it() -> None:
+    async def act(desk: Desk, number: int) -> None:
+        desk.order.note = datetime.date(2027, 1, 5)
+
+    async def shop(_: str) -> int:
+        await ask(desk := Desk(Entity(1)))
+        return desk.order.note.day
+
+    ask = asker("openai-agents", act, 1)
+    assert await result_of(shop) == 5

@@ -16,7 +16,7 @@ from pydantic_ai.capabilities import HandleDeferredToolCalls
 
 import flotilla
 import test_openai_agents as runners
-from flotilla import _encoding, openai_agents
+from flotilla import _encoding, langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer, approval
 from flotilla.langgraph import checkpointer
 from flotilla.pydantic_ai import Durability
@@ -366,3 +366,38 @@ async def test_a_run_pauses_before_it_repeats_a_request_although_it_has_had_a_re
         await deploy(run, order.reverse)
         assert "would now repeat" in await reason_for_pause(run)
     assert len(server.requests) == 1
+
+
+def payments(**options):
+    """Returns a body for `deployed`, in which workflow code calls a tool itself."""
+
+    @langgraph.tool(**options)
+    async def pay(who: str) -> str:
+        """Pays."""
+        if who == "closed":
+            raise LookupError
+        return who
+
+    async def body(settings, wait):
+        await asyncio.gather(pay.ainvoke({"who": settings["who"]}), return_exceptions=True)
+        await wait()
+        return []
+
+    return body
+
+
+@pytest.mark.parametrize("first", ["ann", "closed"])
+async def test_a_run_pauses_if_an_at_most_once_call_would_get_the_outcome_for_other_arguments(first, caplog):
+    async with deployed({"who": first}, {"who": "bob"}, payments(at_most_once=True)) as run:
+        assert "other arguments" in await reason_for_pause(run)
+        await run.resume(accept=True)
+        await run.result()
+    caplog.clear()
+
+
+async def test_the_log_names_a_direct_call_that_gets_the_outcome_for_other_arguments(caplog):
+    _encoding.warn.cache_clear()
+    async with deployed({"who": "ann"}, {"who": "bob"}, payments()) as run:
+        await run.result()
+    assert "tool 'pay' has other arguments" in caplog.text
+    caplog.clear()

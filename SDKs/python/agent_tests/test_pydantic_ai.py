@@ -24,6 +24,7 @@ from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolse
 
 import flotilla
 import mcp_shop
+from flotilla import _encoding
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import ModelServer
 from shops import echo, events_of, refusal_of, result_of, started
@@ -230,4 +231,13 @@ async def test_the_log_names_a_tool_that_adds_another(caplog: pytest.LogCaptureF
     toolset = FunctionToolset([unlock], id="till")
     await result_of(output(shop(toolsets=[toolset])), "unlock")
     assert "changed while its tool 'unlock' ran" in caplog.text
+    caplog.clear()
+
+
+async def test_the_log_names_options_for_an_unknown_tool_beside_a_dynamic_toolset(caplog) -> None:
+    dynamic = DynamicToolset(lambda _: FunctionToolset([refund]), id="own")
+    agent = shop(Durability(tools={"refnud": ToolOptions(), "refund": ToolOptions()}), toolsets=[dynamic])
+    _encoding.warn.cache_clear()
+    await result_of(output(agent), "hello")
+    assert "options for ['refnud']" in caplog.text
     caplog.clear()

@@ -10,7 +10,7 @@ import openai
 import pytest
 from agents.mcp import MCPServerStdio
 from pydantic import BaseModel, Field
-from pydantic_ai import Agent, RunContext, Tool, ToolReturn
+from pydantic_ai import Agent, BinaryContent, RunContext, Tool, ToolReturn
 from pydantic_ai.capabilities import Hooks
 from pydantic_ai.models.function import FunctionModel, FunctionStreamedResponse
 from pydantic_ai.toolsets import DynamicToolset, FunctionToolset
@@ -153,6 +153,13 @@ async def test_the_model_reads_an_untyped_result_as_it_does_outside_a_workflow(v
     tools = FunctionToolset([Tool(lambda: value, name="track")], id="own")
     ask = output(shop(toolsets=[DynamicToolset(lambda _: tools, id="dynamic") if is_dynamic else tools]))
     assert await result_of(ask, "track") == await ask("track")
+
+
+async def test_the_model_reads_the_aliases_of_a_result_beside_a_file(server):
+    result = [Parcel(tracking_id="1"), BinaryContent(b"label", media_type="image/png")]
+    await result_of(output(shop(tools=[Tool(lambda: result, name="track")])), "track")
+    assert "trackingId" in str(server.requests[-1]["messages"])
+    assert "image/png" in str(server.requests[-1]["messages"])
 
 
 async def test_a_tool_may_change_a_context_that_has_only_defaults():

@@ -24,7 +24,7 @@ from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.exceptions import ModelConnectionError, ModelEmptyResponseError
 from pydantic_ai.models import Model
-from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolset
+from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
 
 from ._encoding import Duration
 from ._execution import in_workflow, running
@@ -210,8 +210,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             unknown = set(self._tools).difference(*(leaf.tools for leaf in functions), *outputs)
             if unknown and len(functions) == len(leaves):
                 refuse(f"Durability has options for {sorted(unknown)}, but agent '{self.name}' has no such tool")
-            if not any(isinstance(leaf, DynamicToolset) for leaf in leaves):
-                self._unchecked.update(unknown)
+            self._unchecked.update(unknown)
         return super().get_wrapper_toolset(toolset)
 
     async def wrap_tool_execute(

@@ -12,7 +12,7 @@ from .._encoding import encode, warn
 from .._execution import required
 from ..errors import Unencodable
 from ._aliases import containers_of, fill, parts_of
-from ._merges import MISSING, is_unchanged
+from ._merges import MISSING, is_equal, is_unchanged
 from ._replay import local
 
 
@@ -138,7 +138,7 @@ def undone(path: str, before: Any, after: Any, current: Any, doubts: list[str]) 
             parts[key] = undone(f"{path}/{key!r}", first, second, third, doubts)
         return _filled(current, parts)
     are_lists = all(isinstance(each, list) for each in (before, after, current))
-    if are_lists and after[: len(before)] == before and current[: len(after)] == after:
+    if are_lists and is_equal(after[: len(before)], before) and is_equal(current[: len(after)], after):
         del current[len(before) : len(after)]
         return current
     if all(isinstance(each, set) for each in (before, after, current)):

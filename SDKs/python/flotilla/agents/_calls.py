@@ -299,6 +299,16 @@ async def request_model(
     return recorded["response"]
 
 
+def _check_other_arguments(tool: str, options: Options) -> None:
+    """Outside strict mode, a call with other arguments takes the record at its position."""
+    taken = f"a direct call of tool '{tool}' has other arguments than the recorded one whose outcome it gets"
+    verdict = "that suits an edit or a random value, but repeats and skips work if a loop has another order"
+    if options.at_most_once:
+        required("a tool").doubt(f"{taken}; {verdict}")
+    else:
+        warn(f"{taken}; {verdict}; strict mode would pause the run")
+
+
 async def _record(
     name: str,
     body: Body,
@@ -307,14 +317,18 @@ async def _record(
     changes: Changes,
     response: str,
     usage: Usage | None = None,
+    arguments: str = "",
 ) -> Any:
+    """`arguments` has the digest of those of a tool that workflow code calls itself."""
     latest: Callable[[], dict[str, Any]] = lost
     execution = required("an agent")
 
     async def large_changes() -> dict[str, Any]:
         return latest()
 
-    async def check_response(recorded: str | None) -> None:
+    async def check_origin(recorded: str | None, recorded_arguments: str | None) -> None:
+        if arguments and recorded_arguments and recorded_arguments != arguments:
+            _check_other_arguments(name.removeprefix("tool:"), options)
         if response and recorded and recorded != response:
             await execution.pause_and_wait(
                 f"step '{name}' would get an outcome that was recorded for another response of a model, "
@@ -344,10 +358,10 @@ async def _record(
                 if used:
                     warn(f"step '{name}' has raised {type(problem).__name__}, and has lost the usage of its delegates")
                 raise
-            raise CallFailed(problem, changed, response, used) from problem
+            raise CallFailed(problem, changed, response, used, arguments) from problem
         # A model or a tool may return any number, and the engine refuses some.
         outcome = {"json": json.dumps(result)} if has_large_number(result) else {"result": result}
-        outcome |= {"response": response} if response else {}
+        outcome |= {key: item for key, item in {"response": response, "arguments": arguments}.items() if item}
         outcome |= {"usage": used} if (used := usage and usage.dump()) else {}
         return outcome | ({"changes": changed} if (changed := recorded()) else {})
 
@@ -357,7 +371,7 @@ async def _record(
     except (StepFailed, CallFailed) as failure:
         cause = failure.cause if isinstance(failure, StepFailed) else failure
         if isinstance(cause, CallFailed) and cause.raised is not None:
-            await check_response(cause.response)
+            await check_origin(cause.response, cause.arguments)
             if (changed := cause.changes) is None:
                 changed = await _call.options(name=f"context:{name}")(large_changes, identity)
             changes.apply(changed)
@@ -371,7 +385,7 @@ async def _record(
         elif cause is None or isinstance(cause, FlotillaError | CallFailed):
             raise
         raise cause from failure
-    await check_response(outcome.get("response"))
+    await check_origin(outcome.get("response"), outcome.get("arguments"))
     changes.apply(outcome.get("changes", {}))
     if usage and "usage" in outcome:
         usage.add(outcome["usage"])
@@ -435,10 +449,11 @@ async def call_tool(
                 return await announced()
 
     async def as_step(turn: Turn | None) -> Any:
-        changes = Changes(context)
+        changes, direct = Changes(context), "" if decisions().expects(call) else identity[1]
         try:
             with noting():
-                return await _record(f"tool:{call.name}", attempt, options, identity, changes, origin.get(), usage)
+                name = f"tool:{call.name}"
+                return await _record(name, attempt, options, identity, changes, origin.get(), usage, direct)
         except Exception:
             if turn is not None and not required("a tool").is_over:
                 await turn.note_failure(changes)

@@ -31,10 +31,12 @@ _CHANGES_MAX = 16_000
 class CallFailed(Exception):
     """The recorded form of the exception that it is raised from."""
 
-    def __init__(self, problem: Exception, changes: dict[str, Any], response: str, usage: object = None) -> None:
+    def __init__(
+        self, problem: Exception, changes: dict[str, Any], response: str, usage: object = None, arguments: str = ""
+    ) -> None:
         for size in _MEMBER_SIZES:
             super().__init__(_cut(f"{type(problem).__name__}: {problem}", size))
-            self.raised, self.response = _describe(problem, size), response
+            self.raised, self.response, self.arguments = _describe(problem, size), response, arguments
             if len(json.dumps([self.args, self.raised], ensure_ascii=False).encode(errors="replace")) <= _BYTES_MAX:
                 break
         #: None stands for changes that are too large for a failure.

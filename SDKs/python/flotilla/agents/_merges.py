@@ -5,8 +5,10 @@ import dataclasses
 from collections.abc import Callable
 from typing import Any, NoReturn
 
-from .._encoding import warn
-from ..errors import WrongState
+from .._decoding import parse
+from .._encoding import encode, warn
+from .._equal_values import SCALARS
+from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, fill, parts_of
 from ._set_fields import set_fields
 
@@ -23,8 +25,18 @@ def conflict(path: str) -> NoReturn:
     )
 
 
+def is_equal(one: object, other: object) -> bool:
+    """Also compares the fields that the application's `==` ignores, as that of an entity with an ID does."""
+    if one is other or one != other:
+        return one is other
+    try:
+        return type(one) in SCALARS or bool(parse(encode(one)) == parse(encode(other)))
+    except Unencodable:
+        return True
+
+
 def is_unchanged(base: object, new: object) -> bool:
-    return new == base and set_fields(new) == set_fields(base)
+    return is_equal(new, base) and set_fields(new) == set_fields(base)
 
 
 @dataclasses.dataclass
@@ -38,7 +50,7 @@ class Merge:
 
     def plan(self, path: str, base: Any, current: Any, new: Any, *, has_default: bool = False) -> Plan:
         """Plans to repeat in `current` what has turned `base` into `new`. A `defaultdict` makes its items empty."""
-        if current == base:
+        if is_equal(current, base):
             return lambda: self.aliases.restore(path, new, self.moves)
         if is_unchanged(base, new):
             return lambda: current
@@ -81,7 +93,7 @@ class Merge:
         appended = [*map(taken, range(size, len(new)))]
         if is_unchanged(base, new[:size]):
             plans = [*map(kept, current), *appended]
-        elif current[:size] == base:
+        elif is_equal(current[:size], base):
             plans = [*map(taken, range(len(new))), *map(kept, current[size:])]
         elif size <= min(len(current), len(new)) and all(map(has_stayed, range(size))):
             plans = [self.plan(f"{path}/{n}", base[n], current[n], new[n]) for n in range(size)]

@@ -46,7 +46,7 @@ from ._pydantic_mcp import note_tool
 from ._pydantic_results import returned, typed, with_base64, with_type
 from ._pydantic_sessions import current_sessions, relisted
 from ._pydantic_steps import ToolUsage, detached, is_def, tool_usage, warn_of_enqueued
-from ._pydantic_toolsets import inner_name, listed, noting_tools
+from ._pydantic_toolsets import all_inner_names, inner_name, listed, noting_tools
 from ._replay import digest
 from ._writers import access_of, tool_finders
 
@@ -199,7 +199,7 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
     functions: dict[str, object]
     #: Those of the agent's own tools. A dynamic tool with a prefix does not share their options.
     static_names: set[str]
-    #: The names with options that only an MCP server may have, until a request has checked them.
+    #: The names with options that only an MCP server or a dynamic toolset may have, until a request has checked them.
     unchecked: set[str]
     #: Whether workflow code has declared the tools, so that they can capture its variables.
     is_local: bool
@@ -240,9 +240,8 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
     def _check_names(self, agent: str, ctx: RunContext[Any], offered: list[Any]) -> None:
         """Only warns, because a server may add a tool later."""
         if self.unchecked:
-            names = [each.name for each in offered] + [
-                name for each in ctx._mcp_tool_defs_cache.values() for name in each
-            ]
+            names = [each.name for each in offered] + all_inner_names()
+            names += [name for each in ctx._mcp_tool_defs_cache.values() for name in each]
             if unknown := sorted(each for each in self.unchecked if not any(name.endswith(each) for name in names)):
                 warn(f"Durability has options for {unknown}, but agent '{agent}' has no such tool so far")
             self.unchecked.clear()

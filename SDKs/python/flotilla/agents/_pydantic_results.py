@@ -63,6 +63,8 @@ def _as_model_reads(result: object, plain: Any) -> object:
         # None would become an empty text.
         return "null"
     has_files = any(messages.is_multi_modal_content(part) for _, part in walk([result]))
+    if has_files and type(result) in (list, tuple) and isinstance(plain, list):
+        return [_as_model_reads(*pair) for pair in zip(typing.cast(Any, result), plain, strict=True)]
     # A toolset around the function may have changed its result.
     if has_files or to_jsonable_python(with_base64(result), by_alias=False) != plain:
         return plain

@@ -61,8 +61,17 @@ async def noting_tools(body: Body, functions: dict[str, object]) -> Any:
     return {_LISTED: result, "names": names} if names else result
 
 
+def _by_toolset() -> dict[object, dict[str, str]]:
+    return local("inner names", dict)
+
+
 def _inner_names(operation: Any) -> dict[str, str]:
-    return local(("inner names", operation.toolset_id), dict)
+    return _by_toolset().setdefault(operation.toolset_id, {})
+
+
+def all_inner_names() -> list[str]:
+    """Returns those of the tools that this execution has listed."""
+    return [name for names in _by_toolset().values() for name in names.values()]
 
 
 def listed(recorded: Any, operation: object) -> Any:

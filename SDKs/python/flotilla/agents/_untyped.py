@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import dataclasses
 import functools
 import importlib
 import inspect
@@ -9,6 +10,8 @@ from collections.abc import Collection
 from enum import Enum
 from types import ModuleType
 from typing import Any
+
+from pydantic import BaseModel
 
 from .._decoding import convert, decoder, parse
 from .._differences import walk
@@ -33,6 +36,12 @@ def _named(name: str) -> Any:
     return None
 
 
+def _fields_of(part: object) -> dict[str, object] | None:
+    if isinstance(part, BaseModel):
+        return {name: vars(part).get(name) for name, field in type(part).model_fields.items() if not field.exclude}
+    return parts_of(part) if dataclasses.is_dataclass(part) else None
+
+
 def behaves_alike(value: object, back: object, kept: Collection[int] = ()) -> bool:
     """Whether a restored value is equal, and its containers act in the same way. `kept` has IDs that do not count."""
 
@@ -40,10 +49,15 @@ def behaves_alike(value: object, back: object, kept: Collection[int] = ()) -> bo
         factory = getattr(part, "default_factory", None)
         return type(part), getattr(part, "maxlen", None), factory if isinstance(factory, type) else bool(factory)
 
-    special = [each for each in walk(value) if isinstance(each[1], (*_MAPPINGS, collections.deque))]
-    returned = dict(walk(back)) if special else {}
-    return back == value and all(
-        id(part) in kept or traits(part) == traits(returned.get(path, part)) for path, part in special
+    parts = [*walk(value)]
+    special = [each for each in parts if isinstance(each[1], (*_MAPPINGS, collections.deque))]
+    # The application's `==` may ignore fields.
+    objects = [(path, fields) for path, part in parts if (fields := _fields_of(part))]
+    returned = dict(walk(back)) if special or objects else {}
+    return (
+        back == value
+        and all(id(part) in kept or traits(part) == traits(returned.get(path, part)) for path, part in special)
+        and all(path not in returned or fields == _fields_of(returned[path]) for path, fields in objects)
     )
 
 
