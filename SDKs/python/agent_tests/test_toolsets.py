@@ -157,6 +157,7 @@ async def test_the_model_reads_an_untyped_result_as_it_does_outside_a_workflow(v
 
 async def test_the_model_reads_the_aliases_of_a_result_beside_a_file(server):
     result = [Parcel(tracking_id="1"), BinaryContent(b"label", media_type="image/png")]
+    server.replies = [(call_of("track", "{}"), "tool_calls"), ({"content": "done"}, "stop")]
     await result_of(output(shop(tools=[Tool(lambda: result, name="track")])), "track")
     assert "trackingId" in str(server.requests[-1]["messages"])
     assert "image/png" in str(server.requests[-1]["messages"])
