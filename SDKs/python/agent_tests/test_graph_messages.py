@@ -1,5 +1,7 @@
 """The messages of the state that a plain tool of LangGraph returns or changes."""
 
+import dataclasses
+
 import pydantic
 import pytest
 from langchain.agents import AgentState, create_agent
@@ -18,6 +20,15 @@ pytestmark = pytest.mark.flotilla
 
 @pydantic.dataclasses.dataclass
 class Handoff:
+    messages: list[AnyMessage]
+
+
+@dataclasses.dataclass
+class PlainHandoff:
+    messages: list
+
+
+class HandoffModel(pydantic.BaseModel):
     messages: list[AnyMessage]
 
 
@@ -139,12 +150,13 @@ async def test_a_run_pauses_if_a_deploy_edits_a_removed_message_and_adds_another
     caplog.clear()
 
 
-async def test_a_handoff_may_send_a_class_that_validates_its_messages():
+@pytest.mark.parametrize("kind", [Handoff, PlainHandoff, HandoffModel])
+async def test_a_past_handoff_sends_the_edited_system_prompt_in_a_class(kind):
     @tool
     async def act(runtime: ToolRuntime) -> Command:
         """Hands over."""
-        return Command(goto=Send("billing", Handoff(runtime.state["messages"][:1])), graph=Command.PARENT)
+        return Command(goto=Send("billing", kind(messages=runtime.state["messages"][:1])), graph=Command.PARENT)
 
     graph = StateGraph(MessagesState).add_node("triage", create_agent(chat(), [act])).add_edge(START, "triage")
     graph.add_node("billing", lambda handoff: {"messages": [("user", f"got {handoff.messages[0].content}")]})
-    assert (await after_deploy(graph.compile(), [], []))[-1] == "got act"
+    assert (await after_deploy(graph.compile(), ["old"], ["new"]))[-1] == "got new"

@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import uuid
+from typing import Annotated
 
 import agents
 import pydantic
@@ -10,6 +11,7 @@ import pytest
 from langchain.agents import create_agent
 from langchain.agents.structured_output import ProviderStrategy
 from langchain_core.runnables import RunnableParallel
+from langchain_core.tools import InjectedToolArg
 from langgraph.graph import START, MessagesState, StateGraph
 from pydantic_ai import NativeOutput, RunContext, Tool
 from pydantic_ai.capabilities import HandleDeferredToolCalls
@@ -175,6 +177,8 @@ async def half_done(ask):
         lambda c: {"orderId": ord(c[0])},
         lambda c: {"tenant_id": "own", "email": c},
         lambda c: {"tenant_id": "own", "order_id": c},
+        lambda c: f"{c} Inc.",
+        lambda c: {"sender": {"email": "shop"}, "order_id": f"2027-01-05-{c}"},
         lambda c: {"username": c, "language": "en"},
         lambda c: {"shop": "own", "customer": {"name": c}},
     ],
@@ -322,9 +326,11 @@ async def test_a_run_pauses_before_it_repeats_the_work_for_a_context_without_a_c
 @pytest.mark.parametrize(
     "context",
     [
-        lambda s: f"Be {s}.",
+        lambda s: f"Be {s} in all your answers.",
         lambda s: f"2027-01-0{len(s)}",
         lambda s: {"tone": s},
+        lambda s: {"tenant_id": 7, "index_name": s},
+        lambda s: {"customer_id": 7, "support": {"email": s}},
         lambda s: {"customer_id": 7, "company_name": s},
     ],
 )
@@ -400,4 +406,20 @@ async def test_the_log_names_a_direct_call_that_gets_the_outcome_for_other_argum
     async with deployed({"who": "ann"}, {"who": "bob"}, payments()) as run:
         await run.result()
     assert "tool 'pay' has other arguments" in caplog.text
+    caplog.clear()
+
+
+@pytest.mark.parametrize("changed", ["api_key", "user_id"])
+async def test_an_injected_argument_of_an_at_most_once_call_pauses_a_run_only_if_it_is_an_id(changed, caplog):
+    @langgraph.tool(at_most_once=True)
+    async def pay(api_key: Annotated[str, InjectedToolArg], user_id: Annotated[str, InjectedToolArg]) -> None:
+        """Pays."""
+
+    async def body(settings, wait):
+        await pay.ainvoke(dict(settings))
+        await wait()
+        return []
+
+    async with deployed({"api_key": "old", "user_id": "old"}, {changed: "new"}, body) as run:
+        assert "other arguments" in await reason_for_pause(run) if changed == "user_id" else await run.result() == []
     caplog.clear()

@@ -155,12 +155,14 @@ async def test_the_model_reads_an_untyped_result_as_it_does_outside_a_workflow(v
     assert await result_of(ask, "track") == await ask("track")
 
 
-async def test_the_model_reads_the_aliases_of_a_result_beside_a_file(server):
-    result = [Parcel(tracking_id="1"), BinaryContent(b"label", media_type="image/png")]
-    server.replies = [(call_of("track", "{}"), "tool_calls"), ({"content": "done"}, "stop")]
-    await result_of(output(shop(tools=[Tool(lambda: result, name="track")])), "track")
-    assert "trackingId" in str(server.requests[-1]["messages"])
-    assert "image/png" in str(server.requests[-1]["messages"])
+@pytest.mark.parametrize("hold", [list, lambda parts: dict(zip("abc", parts, strict=True))])
+async def test_the_model_reads_a_result_beside_a_file_as_it_does_outside_a_workflow(hold, server):
+    result = [float("nan"), Parcel(tracking_id="1"), BinaryContent(b"label", media_type="image/png")]
+    server.replies = [(call_of("track", "{}"), "tool_calls"), ({"content": "done"}, "stop")] * 2
+    ask = output(shop(tools=[Tool(lambda: hold(result), name="track")]))
+    await ask("track")
+    await result_of(ask, "track")
+    assert server.requests[3]["messages"] == server.requests[1]["messages"]
 
 
 async def test_a_tool_may_change_a_context_that_has_only_defaults():

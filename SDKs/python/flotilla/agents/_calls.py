@@ -407,19 +407,22 @@ async def call_tool(
     waits: tuple[type[Exception], ...] = (),
     has_stable_id: bool = True,
     closure: object = None,
-    hidden: object = None,
+    hidden: dict[str, str] | None = None,
     is_blocking: bool = False,
     usage: Usage | None = None,
 ) -> Any:
     """Runs a tool between its two events, unless `show` is None. The exceptions in `waits` suspend it.
 
     `closure` is the function of a tool that workflow code has declared.
-    `hidden` has the arguments that readers do not see. `is_blocking` stands for a plain `def`.
+    `hidden` has the JSON of the arguments that readers do not see. `is_blocking` stands for a plain `def`.
     """
     identity = (
         (origin.get(), has_stable_id and call.call_id),
         digest([call.arguments, hidden] if hidden else call.arguments),
     )
+    encoded = {name: text.encode() for name, text in (hidden or {}).items()}
+    # Of the injected arguments, only IDs count, because a deploy may rotate a key or edit a prompt in the state.
+    direct = "" if decisions().expects(call) else digest([call.arguments, subject_of(None, encoded)])
     if not (shows_data := options.stream and not is_guarded.get()):
         call = dataclasses.replace(call, arguments=None)
     elif len(arguments := _text(call.arguments)) > _SHOWN_MAX:
@@ -449,7 +452,7 @@ async def call_tool(
                 return await announced()
 
     async def as_step(turn: Turn | None) -> Any:
-        changes, direct = Changes(context), "" if decisions().expects(call) else identity[1]
+        changes = Changes(context)
         try:
             with noting():
                 name = f"tool:{call.name}"

@@ -6,12 +6,11 @@ A deploy that edits a message also changes its ID, so a recorded copy would come
 import collections
 import contextlib
 import copy
-import dataclasses
 from collections.abc import Callable
 from typing import Any
 
 from langchain_core.messages import BaseMessage, RemoveMessage
-from langgraph.types import Command, Overwrite, Send
+from langgraph.types import Send
 from pydantic import BaseModel
 
 from .._encoding import warn
@@ -19,18 +18,21 @@ from .._execution import required
 from ._aliases import fill, parts_of
 
 _REFERENCE = "flotilla.message"
+_VALIDATORS = ("__pydantic_validator__", "__post_init__")
 
 
-def replaced(value: Any, matches: Callable[[Any], bool], change: Callable[[Any], Any]) -> Any:
-    """Returns a copy of a result with its matching parts changed. A list drops those that become None."""
+def replaced(value: Any, matches: Callable[[Any], bool], change: Callable[[Any], Any], skips: Any = BaseModel) -> Any:
+    """Returns a result with its matching parts changed, outside the classes in `skips`. A list drops a new None."""
     if matches(value):
         return change(value)
     if isinstance(value, Send):
-        (own := copy.copy(value)).arg = replaced(value.arg, matches, change)
+        (own := copy.copy(value)).arg = replaced(value.arg, matches, change, skips)
         return own
-    if isinstance(value, BaseModel | set) or not (parts := parts_of(value)):
+    if isinstance(value, skips) or not (parts := parts_of(value)):
         return value
-    new = {key: replaced(item, matches, change) for key, item in parts.items()}
+    new = {key: replaced(item, matches, change, skips) for key, item in parts.items()}
+    if all(new[key] is item for key, item in parts.items()):
+        return value
     if isinstance(value, list):
         new = {key: item for key, item in new.items() if item is not None or parts[key] is None}
     return fill(copy.copy(value), new, value)
@@ -111,22 +113,28 @@ class Conversations:
         """Returns a result with references to the unchanged messages, and the places of the IDs that it has."""
         places: dict[str, Any] = {}
 
-        def is_leaf(value: object) -> bool:
-            # The application's class may validate its messages.
-            return _is_message(value) or (
-                dataclasses.is_dataclass(value) and not isinstance(value, Command | Overwrite)
-            )
+        def is_unchanged(message: object) -> bool:
+            return _is_message(message) and self._texts.get(id(message)) == text_of(message)
 
-        def refer(message: object) -> object:
-            if not isinstance(message, BaseMessage) or message.id not in self._places:
-                return message
-            places[message.id] = self._places[message.id]
-            return {_REFERENCE: message.id} if self._texts.get(id(message)) == text_of(message) else message
+        def note(message: BaseMessage) -> BaseMessage:
+            if message.id in self._places:
+                is_same = is_unchanged(message) and places.get(message.id, [True])[-1]
+                places[message.id] = [*self._places[message.id], is_same]
+            return message
+
+        def is_leaf(value: object) -> bool:
+            # A class that validates its messages needs their copies.
+            return _is_message(value) or any(hasattr(type(value), each) for each in _VALIDATORS)
+
+        def refer(value: Any) -> object:
+            return (
+                {_REFERENCE: value.id} if _is_message(value) and value.id in places and is_unchanged(value) else value
+            )
 
         # `dump` refuses a result that contains itself.
         with contextlib.suppress(RecursionError):
-            bare = replaced(result, is_leaf, refer)
-            return bare if places else result, places
+            replaced(result, _is_message, note, BaseMessage)
+            return replaced(result, is_leaf, refer), places
         return result, {}
 
 
@@ -150,8 +158,9 @@ def with_messages(tool: str, result: object, places: dict[str, Any], given: dict
 
     def resolve(value: Any) -> object:
         recorded = value[_REFERENCE] if isinstance(value, dict) else value.id
-        if (present := by_id.get(recorded) or edited(*places[recorded])) is None:
+        *place, is_same = places[recorded]
+        if (present := by_id.get(recorded) or edited(*place)) is None:
             return None
-        return present if isinstance(value, dict) else value.model_copy(update={"id": present.id})
+        return present if is_same or isinstance(value, dict) else value.model_copy(update={"id": present.id})
 
-    return replaced(result, matches, resolve)
+    return replaced(result, matches, resolve, BaseMessage)

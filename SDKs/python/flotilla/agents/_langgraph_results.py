@@ -38,7 +38,7 @@ def shown_of(result: object) -> tuple[object, bool]:
 
 
 def _with_messages(value: Any, change: Callable[[ToolMessage], ToolMessage]) -> Any:
-    """Returns a copy of a result in which each tool's message is changed."""
+    """Returns a result in which each tool's message is changed."""
     return replaced(value, lambda each: isinstance(each, ToolMessage), change)
 
 

@@ -360,7 +360,7 @@ async def _call(
     options: Options,
     config: Any,
     closure: object,
-    injected: object,
+    injected: dict[str, str],
     is_blocking: bool,
     state: GivenState,
 ) -> Any:

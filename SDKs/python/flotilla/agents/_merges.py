@@ -30,7 +30,9 @@ def is_equal(one: object, other: object) -> bool:
     if one is other or one != other:
         return one is other
     try:
-        return type(one) in SCALARS or bool(parse(encode(one)) == parse(encode(other)))
+        return (
+            type(one) in SCALARS or (data := encode(one)) == (second := encode(other)) or parse(data) == parse(second)
+        )
     except Unencodable:
         return True
 

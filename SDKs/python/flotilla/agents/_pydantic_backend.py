@@ -243,7 +243,7 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             names = [each.name for each in offered] + all_inner_names()
             names += [name for each in ctx._mcp_tool_defs_cache.values() for name in each]
             if unknown := sorted(each for each in self.unchecked if not any(name.endswith(each) for name in names)):
-                warn(f"Durability has options for {unknown}, but agent '{agent}' has no such tool so far")
+                warn(f"Durability has options for {unknown}, but agent '{agent}' has no such tool in this request")
             self.unchecked.clear()
 
     async def _call_tool(

@@ -16,6 +16,7 @@ from pydantic_core import to_jsonable_python
 
 from .._differences import walk
 from .._guard import allow_io
+from ._aliases import parts_of
 from ._calls import refuse
 from ._set_fields import lost_set_fields, with_set_fields
 
@@ -55,6 +56,10 @@ def with_base64(result: Any) -> Any:
     return type(result)(map(with_base64, result)) if type(result) in (list, tuple) else result
 
 
+def _has_shape_of(parts: dict[Any, Any], plain: object) -> bool:
+    return isinstance(plain, list | dict) and [*map(str, parts)] == [*map(str, parts_of(plain) or {})]
+
+
 def _as_model_reads(result: object, plain: Any) -> object:
     """Gives the JSON of a result the aliases and the base64 that pydantic-ai would send."""
     if isinstance(result, messages.ToolReturn):
@@ -63,8 +68,10 @@ def _as_model_reads(result: object, plain: Any) -> object:
         # None would become an empty text.
         return "null"
     has_files = any(messages.is_multi_modal_content(part) for _, part in walk([result]))
-    if has_files and type(result) in (list, tuple) and isinstance(plain, list):
-        return [_as_model_reads(*pair) for pair in zip(typing.cast(Any, result), plain, strict=True)]
+    if has_files and type(result) in (list, tuple, dict) and _has_shape_of(parts := parts_of(result) or {}, plain):
+        pairs = zip(parts.values(), plain.values() if isinstance(plain, dict) else plain, strict=True)
+        items = [item if isinstance(part, float) else _as_model_reads(part, item) for part, item in pairs]
+        return dict(zip(plain, items, strict=True)) if isinstance(plain, dict) else items
     # A toolset around the function may have changed its result.
     if has_files or to_jsonable_python(with_base64(result), by_alias=False) != plain:
         return plain
