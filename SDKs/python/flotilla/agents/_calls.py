@@ -275,6 +275,7 @@ async def request_model(
     proceed()
     marks = branches and branches.marks()
     calls = await decisions().move_on(answered)
+    await decisions().ask_again(asker)
     own = digest([asker, identity, calls, enclosing_origin()])
     subject = {} if calls else subject_of(context, settings)
     # The keys of answered calls are unique.
@@ -295,7 +296,7 @@ async def request_model(
     check_subject(asker or "a model", subject, recorded.get("subject", {}))
     if recorded["place"][0] != own:
         _check_by_order(asker, recorded, branches)
-    decisions().expect(calls_in(recorded["response"]), recorded["id"])
+    decisions().expect(calls_in(recorded["response"]), recorded["id"], asker)
     return recorded["response"]
 
 

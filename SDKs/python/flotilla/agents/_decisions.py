@@ -1,4 +1,4 @@
-"""Records what an agent does with each tool call, because a deploy may treat a recorded response in another way.
+"""Records what an agent does with each response and tool call, because a deploy may treat those in another way.
 
 Each call has a sequence of decisions. The first execution fixes each before it takes effect.
 """
@@ -46,10 +46,20 @@ class _Open:
     is_orphan: bool = False
     has_siblings: bool = False
     has_failed: bool = False
+    is_answered: bool = False
 
     @property
     def is_started(self) -> bool:
         return bool(self.decisions) and self.decisions[-1] in _STARTS
+
+
+@dataclasses.dataclass(eq=False)
+class _Response:
+    id: str
+    asker: str
+    #: The innermost one.
+    run: AgentRun | None
+    calls: list[_Open]
 
 
 class Decisions:
@@ -62,13 +72,17 @@ class Decisions:
         # A replay would get parallel replies in one turn, and the first execution in several.
         self._lock = asyncio.Lock()
         self.latest_response = ""
+        #: The responses that no request has followed, by the owner of their calls.
+        self._last = collections.defaultdict[AgentRun, list[_Response]](list)
 
-    def expect(self, calls: Collection[ToolCall], response_id: str) -> None:
+    def expect(self, calls: Collection[ToolCall], response_id: str, asker: str) -> None:
         """Takes the calls of a response."""
         run, self.latest_response = owner(), response_id
-        self._open += [_Open(call, digest([response_id, call]), run, has_siblings=len(calls) > 1) for call in calls]
+        entries = [_Open(call, digest([response_id, call]), run, has_siblings=len(calls) > 1) for call in calls]
+        self._open += entries
         if run is not None:
             run.on_end = functools.partial(self._end, run)
+            self._last[run].append(_Response(response_id, asker, current_agent(), entries))
         if (innermost := current_agent()) is not None:
             innermost.response_id = response_id
 
@@ -115,6 +129,7 @@ class Decisions:
             if each.call.call_id in answered and (each.owner is run or each.is_orphan):
                 self._open.remove(each)
                 keys.append(each.key)
+                each.is_answered = True
                 # A step's result shows whether it asks for approval. An inline tool has no such record.
                 # Middleware that a deploy adds may retry a failed step.
                 if each.decisions[-1:] != ["step"] or each.has_failed:
@@ -125,7 +140,32 @@ class Decisions:
             await self._leave(each, decision, required("an agent").time() if each.has_failed else None)
         return sorted(keys)
 
+    async def ask_again(self, asker: str) -> None:
+        """Follows `move_on` for a model request, which shows that an earlier response was not the last."""
+        last = self._last.get(run, []) if (run := owner()) is not None else []
+        # After an approval, a framework may continue in another inner run.
+        followed = [
+            each
+            for each in last
+            if (each.run, each.asker) == (current_agent(), asker) or any(call.is_answered for call in each.calls)
+        ]
+        last[:] = [each for each in last if each not in followed]
+        for each in followed:
+            await self._judge(each, is_last=False)
+
+    async def _judge(self, response: _Response, *, is_last: bool) -> None:
+        execution = required("an agent")
+        was_last, time = await self.fixed(f"last:{response.id}", [is_last, execution.time()])
+        # A call that an operator's retry has redone may lead to another request.
+        if was_last != is_last and not (retried_failures() and execution.time() > time):
+            execution.doubt(
+                f"'{response.asker or 'a model'}' would {'end at' if is_last else 'continue after'} a past response, "
+                "unlike in its history, so its final answer may differ from the one that the run has used; "
+                "a validator, an output type or a rule for stopping has changed"
+            )
+
     async def _end(self, run: AgentRun, problem: BaseException | None) -> None:
+        last = self._last.pop(run, [])
         # A strict run pauses for a bug, and its fix must be free to start the calls.
         if _failures.bug(problem) is None:
             # An operator's retry may redo a failed call, and the agent then continues at a later time.
@@ -134,6 +174,10 @@ class Decisions:
                 each.is_orphan = True
                 if not each.is_started:
                     await self._leave(each, "ended" if problem is None else "failed", time)
+        for response in last if problem is None else ():
+            # A call that has not started has its own record, and may only wait for an approval.
+            if all(call.is_started for call in response.calls):
+                await self._judge(response, is_last=True)
 
     async def _leave(self, entry: _Open, wanted: str, time: float | None = None) -> None:
         if (recorded := (await self._fix(entry, wanted, time))[0]) != wanted:
