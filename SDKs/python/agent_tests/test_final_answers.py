@@ -89,9 +89,47 @@ async def test_a_retry_may_let_a_finished_graph_continue():
             raise failed[0]
 
     model, errors, failures = chat(), [ConnectionError()], contextvars.ContextVar("failures")
-    graph = StateGraph(MessagesState).add_node(clerk).add_edge(START, "clerk").compile()
+    graph = graph_of(clerk)
     async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
         with pytest.raises(flotilla.RunFailed):
             await (run := await node.start(flow)).result()
         await run.retry()
         await run.result()
+
+
+def graph_of(node):
+    return StateGraph(MessagesState).add_node("clerk", node).add_edge(START, "clerk").compile()
+
+
+@pytest.mark.parametrize("ended_early", [False, True])
+async def test_a_run_pauses_for_a_past_agent_in_a_node_that_still_waits(ended_early, server, caplog):
+    async def body(settings, wait):
+        async def clerk(_):
+            await validated(settings["ends_early"])
+            await wait()
+            went_on.append(True)
+
+        await graph_of(clerk).ainvoke({"messages": []})
+        return []
+
+    server.replies, went_on = [({"content": each}, "stop") for each in ("900", "100")], []
+    async with deployed({"ends_early": ended_early}, {"ends_early": not ended_early}, body) as run:
+        assert "its final answer" in await reason_for_pause(run)
+    assert not went_on
+    caplog.clear()
+
+
+async def test_the_independent_requests_of_a_node_may_have_another_order(server):
+    async def body(settings, wait):
+        async def clerk(_):
+            for each in settings["customers"]:
+                await model.ainvoke(f"hello {each}")
+
+        await graph_of(clerk).ainvoke({"messages": []})
+        await wait()
+        return []
+
+    model = chat()
+    async with deployed({"customers": "abc"}, {"customers": "cba"}, body) as run:
+        await run.result()
+    assert len(server.requests) == 3

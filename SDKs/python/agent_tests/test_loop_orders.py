@@ -179,6 +179,9 @@ async def half_done(ask):
         lambda c: {"tenant_id": "own", "order_id": c},
         lambda c: f"{c} Inc.",
         lambda c: {"sender": {"email": "shop"}, "order_id": f"2027-01-05-{c}"},
+        lambda c: f"Bank of New York {c}",
+        lambda c: {"user_id": 7, "recipient": {"email": c}},
+        lambda c: {"tenant_id": 7, "patient_name": c},
         lambda c: {"username": c, "language": "en"},
         lambda c: {"shop": "own", "customer": {"name": c}},
     ],
@@ -326,7 +329,7 @@ async def test_a_run_pauses_before_it_repeats_the_work_for_a_context_without_a_c
 @pytest.mark.parametrize(
     "context",
     [
-        lambda s: f"Be {s} in all your answers.",
+        lambda s: f"Be {s}.",
         lambda s: f"2027-01-0{len(s)}",
         lambda s: {"tone": s},
         lambda s: {"tenant_id": 7, "index_name": s},
@@ -409,10 +412,10 @@ async def test_the_log_names_a_direct_call_that_gets_the_outcome_for_other_argum
     caplog.clear()
 
 
-@pytest.mark.parametrize("changed", ["api_key", "user_id"])
-async def test_an_injected_argument_of_an_at_most_once_call_pauses_a_run_only_if_it_is_an_id(changed, caplog):
+@pytest.mark.parametrize("changed", ["api_key", "iban"])
+async def test_an_injected_argument_of_an_at_most_once_call_pauses_a_run_unless_it_is_a_secret(changed, caplog):
     @langgraph.tool(at_most_once=True)
-    async def pay(api_key: Annotated[str, InjectedToolArg], user_id: Annotated[str, InjectedToolArg]) -> None:
+    async def pay(api_key: Annotated[str, InjectedToolArg], iban: Annotated[str, InjectedToolArg]) -> None:
         """Pays."""
 
     async def body(settings, wait):
@@ -420,6 +423,6 @@ async def test_an_injected_argument_of_an_at_most_once_call_pauses_a_run_only_if
         await wait()
         return []
 
-    async with deployed({"api_key": "old", "user_id": "old"}, {changed: "new"}, body) as run:
-        assert "other arguments" in await reason_for_pause(run) if changed == "user_id" else await run.result() == []
+    async with deployed({"api_key": "old", "iban": "old"}, {changed: "new"}, body) as run:
+        assert "other arguments" in await reason_for_pause(run) if changed == "iban" else await run.result() == []
     caplog.clear()

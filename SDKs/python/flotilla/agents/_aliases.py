@@ -12,7 +12,7 @@ from typing import Any
 from pydantic import BaseModel
 
 from .._encoding import encode
-from .._equal_values import has_zone
+from .._equal_values import has_zone, lost_behaviour
 from ..errors import Unencodable
 
 #: Begins the label of a new object.
@@ -174,5 +174,7 @@ def first_difference(given: Any, restored: Any, path: str) -> str | None:
         found = (first_difference(item, others[key], f"{path}.{key}") for key, item in parts.items())
         return next(filter(None, found), None)
     # NaN and arrays do not compare as equal.
-    is_equal = repr(given) == repr(restored) or ((given == restored) is True and not has_zone(given))
+    is_equal = repr(given) == repr(restored) or (
+        (given == restored) is True and not has_zone(given) and not lost_behaviour(given, restored)
+    )
     return None if is_equal or (type(given) is tuple and not given and not restored) else path

@@ -261,6 +261,7 @@ async def request_model(
     """Records a model request of an agent or a node, unless that has to end.
 
     The request holds the results of the `answered` call IDs. `prompt` has what a deploy may edit, such as the model.
+    Only a graph's requests have `branches`.
     """
 
     async def request() -> Any:
@@ -296,7 +297,7 @@ async def request_model(
     check_subject(asker or "a model", subject, recorded.get("subject", {}))
     if recorded["place"][0] != own:
         _check_by_order(asker, recorded, branches)
-    decisions().expect(calls_in(recorded["response"]), recorded["id"], asker)
+    decisions().expect(calls_in(recorded["response"]), recorded["id"], asker, is_in_loop=branches is None)
     return recorded["response"]
 
 
@@ -408,22 +409,21 @@ async def call_tool(
     waits: tuple[type[Exception], ...] = (),
     has_stable_id: bool = True,
     closure: object = None,
-    hidden: dict[str, str] | None = None,
+    hidden: object = None,
+    direct: str = "",
     is_blocking: bool = False,
     usage: Usage | None = None,
 ) -> Any:
     """Runs a tool between its two events, unless `show` is None. The exceptions in `waits` suspend it.
 
     `closure` is the function of a tool that workflow code has declared.
-    `hidden` has the JSON of the arguments that readers do not see. `is_blocking` stands for a plain `def`.
+    `hidden` has the arguments that readers do not see. `is_blocking` stands for a plain `def`.
+    `direct` has the digest of the arguments if no model has made the call.
     """
     identity = (
         (origin.get(), has_stable_id and call.call_id),
         digest([call.arguments, hidden] if hidden else call.arguments),
     )
-    encoded = {name: text.encode() for name, text in (hidden or {}).items()}
-    # Of the injected arguments, only IDs count, because a deploy may rotate a key or edit a prompt in the state.
-    direct = "" if decisions().expects(call) else digest([call.arguments, subject_of(None, encoded)])
     if not (shows_data := options.stream and not is_guarded.get()):
         call = dataclasses.replace(call, arguments=None)
     elif len(arguments := _text(call.arguments)) > _SHOWN_MAX:

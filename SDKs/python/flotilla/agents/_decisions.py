@@ -57,7 +57,7 @@ class _Open:
 class _Response:
     id: str
     asker: str
-    #: The innermost one.
+    #: The agent's run, unless its requests may be independent, as those of a node are.
     run: AgentRun | None
     calls: list[_Open]
 
@@ -75,16 +75,19 @@ class Decisions:
         #: The responses that no request has followed, by the owner of their calls.
         self._last = collections.defaultdict[AgentRun, list[_Response]](list)
 
-    def expect(self, calls: Collection[ToolCall], response_id: str, asker: str) -> None:
-        """Takes the calls of a response."""
+    def expect(self, calls: Collection[ToolCall], response_id: str, asker: str, *, is_in_loop: bool) -> None:
+        """Takes the calls of a response. `is_in_loop` says that the next request of its run would follow from it."""
         run, self.latest_response = owner(), response_id
         entries = [_Open(call, digest([response_id, call]), run, has_siblings=len(calls) > 1) for call in calls]
         self._open += entries
-        if run is not None:
-            run.on_end = functools.partial(self._end, run)
-            self._last[run].append(_Response(response_id, asker, current_agent(), entries))
         if (innermost := current_agent()) is not None:
             innermost.response_id = response_id
+        if run is not None and innermost is not None:
+            run.on_end = functools.partial(self._end, run)
+            if is_in_loop or entries:
+                self._last[run].append(_Response(response_id, asker, innermost if is_in_loop else None, entries))
+            if is_in_loop and innermost is not run:
+                innermost.on_end = functools.partial(self._end_inner, run, innermost)
 
     async def decide(self, call: ToolCall, wanted: str, detail: object, context: object) -> list[Any]:
         """Returns the decision to follow, and its detail. A replay may differ only in whether it asks.
@@ -163,6 +166,14 @@ class Decisions:
                 "unlike in its history, so its final answer may differ from the one that the run has used; "
                 "a validator, an output type or a rule for stopping has changed"
             )
+
+    async def _end_inner(self, outer: AgentRun, run: AgentRun, problem: BaseException | None) -> None:
+        """The code around a nested agent uses its answer before the outer run ends."""
+        last = self._last.get(outer, [])
+        answers = [each for each in last if each.run is run and not each.calls]
+        last[:] = [each for each in last if each not in answers]
+        for each in answers if problem is None else ():
+            await self._judge(each, is_last=True)
 
     async def _end(self, run: AgentRun, problem: BaseException | None) -> None:
         last = self._last.pop(run, [])

@@ -6,11 +6,12 @@ A deploy that edits a message also changes its ID, so a recorded copy would come
 import collections
 import contextlib
 import copy
+import dataclasses
 from collections.abc import Callable
 from typing import Any
 
 from langchain_core.messages import BaseMessage, RemoveMessage
-from langgraph.types import Send
+from langgraph.types import Command, Overwrite, Send
 from pydantic import BaseModel
 
 from .._encoding import warn
@@ -18,15 +19,14 @@ from .._execution import required
 from ._aliases import fill, parts_of
 
 _REFERENCE = "flotilla.message"
-_VALIDATORS = ("__pydantic_validator__", "__post_init__")
 
 
 def replaced(value: Any, matches: Callable[[Any], bool], change: Callable[[Any], Any], skips: Any = BaseModel) -> Any:
-    """Returns a result with its matching parts changed, outside the classes in `skips`. A list drops a new None."""
+    """Returns a result with its matching parts changed, outside the classes in `skips`. None drops a list's item."""
     if matches(value):
         return change(value)
     if isinstance(value, Send):
-        (own := copy.copy(value)).arg = replaced(value.arg, matches, change, skips)
+        (own := copy.copy(value)).arg = replaced({"": value.arg}, matches, change, skips)[""]
         return own
     if isinstance(value, skips) or not (parts := parts_of(value)):
         return value
@@ -35,6 +35,8 @@ def replaced(value: Any, matches: Callable[[Any], bool], change: Callable[[Any],
         return value
     if isinstance(value, list):
         new = {key: item for key, item in new.items() if item is not None or parts[key] is None}
+    else:
+        new = {key: parts[key] if item is None else item for key, item in new.items()}
     return fill(copy.copy(value), new, value)
 
 
@@ -123,13 +125,14 @@ class Conversations:
             return message
 
         def is_leaf(value: object) -> bool:
-            # A class that validates its messages needs their copies.
-            return _is_message(value) or any(hasattr(type(value), each) for each in _VALIDATORS)
+            # The application's class may validate its messages, and so needs their copies.
+            is_own = dataclasses.is_dataclass(value) and not isinstance(value, Command | Overwrite)
+            return is_own or (type(value) is list and is_conversation(value))
 
-        def refer(value: Any) -> object:
-            return (
-                {_REFERENCE: value.id} if _is_message(value) and value.id in places and is_unchanged(value) else value
-            )
+        def refer(value: object) -> object:
+            if not isinstance(value, list):
+                return value
+            return [{_REFERENCE: each.id} if is_unchanged(each) and each.id in places else each for each in value]
 
         # `dump` refuses a result that contains itself.
         with contextlib.suppress(RecursionError):

@@ -44,7 +44,7 @@ from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
 from ._langgraph_inputs import inputs_of
-from ._langgraph_messages import with_messages
+from ._langgraph_messages import conversations, with_messages
 from ._langgraph_nodes import once
 from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
@@ -53,6 +53,7 @@ from ._langgraph_streams import is_hidden
 from ._mcp_errors import check_answered
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
 from ._replay import digest
+from ._subjects import SECRET, subject_of
 from ._tool_threads import has_slot, to_thread
 from ._writers import access_of, tool_finders
 
@@ -312,6 +313,15 @@ def _injected(input: Any, call: ToolCall) -> dict[str, str]:
     return {name: data.decode() for name, data in members.items()}
 
 
+def _decisive(input: Any, injected: dict[str, str]) -> dict[str, object]:
+    """Returns the injected data that make another call. A deploy may rotate a key, or edit a prompt in the state."""
+    return {
+        name: subject_of(input[name]) if conversations(input[name]) else data
+        for name, data in injected.items()
+        if not SECRET.search(name)
+    }
+
+
 def _injected_in(input: Any, call: ToolCall) -> dict[str, Any]:
     """Returns the arguments that the model has not chosen."""
     given = input.items() if isinstance(input, dict) else ()
@@ -422,5 +432,6 @@ async def _call(
         context,
         closure=closure,
         hidden=injected,
+        direct="" if decisions().expects(call) else digest([call.arguments, _decisive(input, injected)]),
         is_blocking=is_blocking,
     )

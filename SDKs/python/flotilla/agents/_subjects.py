@@ -14,7 +14,7 @@ from ._replay import digest
 #: Matches the members that may identify something.
 _NAME = re.compile(r"(^|_)(id|name|username|email|user|customer|tenant|account)$")
 #: Match the paths of those that identify a person, or also an organization. A context may be one value.
-_PERSON = re.compile(r"^$|user|customer|^email$")
+_PERSON = re.compile(r"^$|user|customer|(^|\.)email$")
 _OWNER = re.compile(f"{_PERSON.pattern}|tenant|account")
 #: A longer digest would confirm a guessed password.
 HINT_DIGITS = 4
@@ -23,15 +23,17 @@ HINTS_MAX = 50
 SECRET = re.compile(r"key|token|secret|password|credential", re.IGNORECASE)
 #: Matches the members that careless code draws in each execution, and the settings that deploys often edit.
 _PASSING = re.compile(
-    r"(^|[._])(request|trace|span|correlation|run|session|conversation|thread|model|prompt)(_id|_name)?$"
+    r"(^|[._])(request|trace|span|correlation|run|session|conversation|thread"
+    r"|model|prompt|index|assistant|support|sender)(_id|_name)?$"
 )
 _RANDOM = re.compile(r"[0-9a-f-]{32,36}")
 _DATE = re.compile(r"(19|20)\d\d-\d\d-\d\d([T ][\d:.+Z-]+)?")
+#: A name may end with a period too, but after a capitalized word.
+_SENTENCE = re.compile(r"\n|\s[a-z]+[.!?]$")
 _WORD_START = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _DEPTH_MAX = 3
 #: A longer text is rather a prompt.
 _LENGTH_MAX = 64
-_WORDS_MAX = 4
 
 
 def _snake_case(name: str) -> str:
@@ -47,7 +49,7 @@ def _ids(path: str, plain: object, depth: int) -> Iterator[tuple[str, object]]:
             if key.isidentifier():
                 yield from _ids(f"{path}.{_snake_case(key)}", item, depth + 1)
     elif type(plain) in (str, int) and len(text := str(plain)) <= _LENGTH_MAX:
-        is_named = _NAME.search(path.rpartition(".")[2]) if path else len(text.split()) <= _WORDS_MAX
+        is_named = _NAME.search(path.rpartition(".")[2]) if path else not _SENTENCE.search(text)
         if is_named and not _DATE.fullmatch(text) and (_OWNER.search(path) or not _RANDOM.fullmatch(text)):
             yield path, plain
 
@@ -94,10 +96,7 @@ def warn_of_context(asker: str) -> None:
 def check_subject(asker: str, own: dict[str, str], recorded: dict[str, str]) -> None:
     """Pauses the run if a customer's ID has changed, or another ID in a context that names no person."""
     common = [path for path in recorded if path in own]
-    decisive = [*filter(_OWNER.search, common)]
-    if not any(map(_PERSON.search, common)):
-        # Beside an organization, a name is usually a setting.
-        decisive += [path for path in common if not (decisive and path.endswith("name"))]
+    decisive = [*filter(_OWNER.search, common)] if any(map(_PERSON.search, common)) else common
     if changed := [path for path in decisive if own[path] != recorded[path]]:
         where = changed[0] and f" in {changed[0]!r}"
         required("an agent").doubt(
