@@ -299,9 +299,8 @@ class Changes:
                 if name in changes and name in _set_fields(own) - were_set:
                     changes[name]["isSet"] = True
                 if name in last:
-                    changes[name] = (changes.get(name) or describe(name, MISSING, None, None) | {"isSame": True}) | {
-                        "isLast": True
-                    }
+                    unchanged = describe(name, MISSING, None, None) | {"isSame": True}
+                    changes[name] = changes.get(name, unchanged) | {"isLast": True}
             others = {name: item for name, item in all_members(own).items() if name not in after}
             warn_of_holders(
                 own, {name: members[name] for name in changes if name in after}, others, aliases.identities()
