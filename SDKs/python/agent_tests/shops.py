@@ -87,6 +87,13 @@ async def result_of(ask: Ask, script: str = "") -> Any:
         return await run.result(timeout=30)
 
 
+async def evict(run: flotilla.Run[Any]) -> None:
+    """Pauses a run once it waits. While the step of an approval's request runs, a short pause would not evict it."""
+    while not (await run.describe())["waits"]:
+        await asyncio.sleep(0.01)
+    await run.pause()
+
+
 async def replayed_in_reverse(ask: Ask, *scripts: str) -> Any:
     """Returns the results by script of a replay whose loop has another order, as that of a set may."""
     order = list(scripts)
@@ -102,7 +109,7 @@ async def replayed_in_reverse(ask: Ask, *scripts: str) -> Any:
         async for event in run.stream(flotilla.agents.events):
             if isinstance(request := event.value, flotilla.agents.ApprovalRequest):
                 if request.name == "end":
-                    await run.pause()
+                    await evict(run)
                     order.reverse()
                     await run.resume()
                 await flotilla.agents.answer(run, request.id, request.arguments != "denied")
@@ -112,10 +119,7 @@ async def replayed_in_reverse(ask: Ask, *scripts: str) -> Any:
 async def deploy(run: flotilla.Run[Any], change: Any) -> None:
     """Replays a run after a change, while it waits for its first approval, and then gives that."""
     (request,) = await events_of(run, flotilla.agents.ApprovalRequest, 1)
-    # While the request's step runs, a short pause does not evict the run.
-    while not (await run.describe())["waits"]:
-        await asyncio.sleep(0.01)
-    await run.pause()
+    await evict(run)
     change()
     await run.resume()
     with contextlib.suppress(flotilla.WrongState):

@@ -20,7 +20,7 @@ from flotilla.agents import ApprovalRequest, Text, ToolCall, ToolResult, answer,
 from flotilla.langgraph import model
 from flotilla.pydantic_ai import Durability
 from model_server import ModelServer, call_of
-from shops import SHOPS, events_of, replayed_in_reverse, result_of, started
+from shops import SHOPS, events_of, evict, replayed_in_reverse, result_of, started
 from transcript_recipes import RECIPES
 
 pytestmark = pytest.mark.flotilla
@@ -65,7 +65,7 @@ async def test_each_call_has_its_own_approval_which_survives_a_replay(shop: Any,
     async with started(shop(refund), "refund refund") as run:
         first, second = await events_of(run, ApprovalRequest, 2)
         assert (first.name, first.arguments, refunds) == ("refund", {"order": "A1"}, [])
-        await run.pause()
+        await evict(run)
         await run.resume()
         await answer(run, second.id, False, "only once")
         await answer(run, first.id, True)

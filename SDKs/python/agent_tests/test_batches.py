@@ -22,7 +22,7 @@ from flotilla import langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer, approval
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import call_of
-from shops import SHOPS, echo, events_of, reason_for_pause
+from shops import SHOPS, echo, events_of, evict, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -195,7 +195,7 @@ async def test_a_deploy_may_change_the_steps_around_a_handled_failure_and_edit_t
     batch = Batch("pydantic-ai")
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
         (request,) = await events_of(run := await node.start(shop), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         batch.prompt = "Be kind."
         await run.resume()
         await answer(run, request.id, True)
@@ -348,7 +348,7 @@ async def test_a_deploy_that_adds_a_customer_before_recorded_ones_pauses_the_run
     batch, names = Batch("pydantic-ai"), NAMES[1:]
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
         await events_of(run := await node.start(shop), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         names = NAMES
         await run.resume()
         assert "has taken the answer" in await reason_for_pause(run)

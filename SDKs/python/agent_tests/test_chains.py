@@ -25,7 +25,7 @@ import flotilla
 from flotilla.agents import ApprovalRequest, ToolCall
 from flotilla.langgraph import checkpointer, model, tool
 from model_server import call_of
-from shops import events_of, reason_for_pause, refusal_of, result_of, started
+from shops import events_of, evict, reason_for_pause, refusal_of, result_of, started
 from test_langgraph import THREAD, chat, output
 
 pytestmark = pytest.mark.flotilla
@@ -142,7 +142,7 @@ async def test_equal_direct_calls_do_not_swap_the_results_of_their_customers():
     order = ["ann", "bob"]
     async with asyncio.timeout(30), flotilla.Node([loop], memory=True) as node:
         await events_of(run := await node.start(loop), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         order.reverse()
         await run.resume()
         assert "has taken the answer to a later one" in await reason_for_pause(run)
@@ -247,7 +247,7 @@ async def test_a_replay_pauses_if_calls_that_differ_only_in_a_key_have_swapped()
     names = ["ann", "bob"]
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
         await events_of(run := await node.start(shop), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         names.reverse()
         await run.resume()
         assert "has taken the answer" in await reason_for_pause(run)

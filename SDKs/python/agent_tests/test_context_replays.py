@@ -17,7 +17,7 @@ import test_pydantic_ai as typed
 from flotilla import _encoding, langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer, approval
 from flotilla.agents._bases import undone
-from shops import deployed, events_of, reason_for_pause
+from shops import deployed, events_of, evict, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -121,7 +121,7 @@ async def test_a_replay_keeps_an_added_key_of_a_changed_member_and_warns_of_an_e
     ask, limit, notes = shop(framework, pay, "a"), 1000, {"first": "", "fax": ""}
     async with asyncio.timeout(30), flotilla.Node([payments], memory=True) as node:
         (request,) = await events_of(run := await node.start(payments), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         limit, notes = 50, {"first": "", "fax": "", "email": ""}
         await run.resume()
         await answer(run, request.id, True)
@@ -199,7 +199,7 @@ async def test_a_replay_keeps_a_drawn_id_and_does_not_append_again_to_a_list_tha
     ask, log, seen = shop("pydantic-ai", pay, "a"), [], []
     async with asyncio.timeout(30), flotilla.Node([payments], memory=True) as node:
         (request,) = await events_of(run := await node.start(payments), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         await run.resume()
         await answer(run, request.id, True)
         await run.result()

@@ -17,7 +17,7 @@ from flotilla.agents import ApprovalRequest, answer, approval, update_transcript
 from flotilla.agents._events import without_iterators
 from flotilla.agents._langgraph_streams import _joined
 from flotilla.langgraph import model, tool
-from shops import events_of, reason_for_pause, result_of, started
+from shops import events_of, evict, reason_for_pause, result_of, started
 from test_langgraph import chat, output
 
 pytestmark = pytest.mark.flotilla
@@ -43,7 +43,7 @@ async def test_requests_that_differ_only_in_their_schema_do_not_swap_their_answe
     schemas = [Urgent, Spam]
     async with asyncio.timeout(10), flotilla.Node([triage], memory=True) as node:
         await events_of(run := await node.start(triage), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         schemas.reverse()
         await run.resume()
         assert "has taken the answer" in await reason_for_pause(run)

@@ -14,7 +14,7 @@ from langgraph.types import Command
 
 import flotilla
 from flotilla.langgraph import checkpointer, tool
-from shops import echo, events_of, reason_for_pause, result_of
+from shops import echo, events_of, evict, reason_for_pause, result_of
 from test_langgraph import THREAD, chat, confirm
 from test_resumed_nodes import graph_of
 
@@ -123,7 +123,7 @@ async def test_a_summary_that_a_deploy_adds_does_not_take_the_agents_answer():
     agents = [create_agent(chat())]
     async with asyncio.timeout(30), flotilla.Node([talk], memory=True) as node:
         await events_of(run := await node.start(talk), flotilla.agents.ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         summary = SummarizationMiddleware(chat(), trigger=("messages", 2), keep=("messages", 1))
         agents.append(create_agent(chat(), middleware=[summary]))
         await run.resume()

@@ -23,7 +23,7 @@ from langgraph.types import Command, RetryPolicy, Send
 import flotilla
 from flotilla.agents import ApprovalAnswer, approval
 from flotilla.langgraph import checkpointer, tool
-from shops import events_of, reason_for_pause, refusal_of, result_of, started
+from shops import events_of, evict, reason_for_pause, refusal_of, result_of, started
 from test_langgraph import THREAD, chat, confirm, graph_with, output
 
 pytestmark = pytest.mark.flotilla
@@ -258,7 +258,7 @@ async def test_a_run_pauses_if_the_class_in_a_recorded_command_does_not_fit(monk
 
     async with started(ask, replays=False) as run:
         [request] = await events_of(run, flotilla.agents.ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         monkeypatch.setitem(globals(), "Discount", deployed)
         await run.resume()
         with contextlib.suppress(flotilla.WrongState):

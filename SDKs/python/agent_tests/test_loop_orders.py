@@ -23,7 +23,7 @@ from flotilla.agents import ApprovalRequest, answer, approval
 from flotilla.langgraph import checkpointer
 from flotilla.pydantic_ai import Durability
 from model_server import call_of
-from shops import deploy, deployed, echo, events_of, reason_for_pause
+from shops import deploy, deployed, echo, events_of, evict, reason_for_pause
 from test_langgraph import chat
 from test_pydantic_ai import shop
 
@@ -100,7 +100,7 @@ async def reversed_after(ask, decide):
         await decide(run := await node.start(loop))
         async for event in run.stream(flotilla.agents.events):
             if isinstance(request := event.value, ApprovalRequest) and request.name == "end":
-                await run.pause()
+                await evict(run)
                 customers.reverse()
                 await run.resume()
                 await answer(run, request.id, True)
@@ -147,7 +147,7 @@ async def test_a_new_request_does_not_take_the_event_of_an_open_one(caplog):
     customers = ["bob", "ann"]
     async with asyncio.timeout(10), flotilla.Node([loop], memory=True) as node:
         await events_of(run := await node.start(loop), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         customers.reverse()
         await run.resume()
         requests = await events_of(run, ApprovalRequest, 2)

@@ -19,7 +19,7 @@ import mcp_shop
 from flotilla import _encoding
 from flotilla.agents import ApprovalRequest, answer
 from flotilla.pydantic_ai import Durability, ToolOptions
-from shops import events_of, result_of
+from shops import events_of, evict, result_of
 from test_pydantic_ai import output, refund, shop
 
 pytestmark = pytest.mark.flotilla
@@ -61,7 +61,7 @@ async def test_a_session_ends_with_its_execution(server, caplog):
     ask = counting_shop()
     async with asyncio.timeout(40), flotilla.Node([support], memory=True) as node:
         (request,) = await events_of(run := await node.start(support), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         assert await counts_in(str(server.requests[-1])) == [1]
         await run.resume()
         await answer(run, request.id, True)

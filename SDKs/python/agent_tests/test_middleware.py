@@ -15,7 +15,7 @@ from langgraph.types import Command, interrupt
 
 import flotilla
 from flotilla.langgraph import checkpointer, tool
-from shops import reason_for_pause, replayed_in_reverse, result_of
+from shops import evict, reason_for_pause, replayed_in_reverse, result_of
 from test_langgraph import THREAD, chat, output
 
 pytestmark = pytest.mark.flotilla
@@ -109,7 +109,7 @@ async def test_a_run_pauses_if_a_deploy_changes_the_calls_of_a_pending_review():
         run = await node.start(support)
         async with contextlib.aclosing(run.stream(flotilla.agents.events)) as stream:
             request = (await anext(stream)).value
-        await run.pause()
+        await evict(run)
         del versions[0]
         await run.resume()
         await flotilla.agents.answer(run, request.id, True)

@@ -22,7 +22,7 @@ import mcp_shop
 from flotilla.agents import ApprovalRequest, answer
 from flotilla.openai_agents import mcp_server, model, run, session, tool
 from model_server import ModelServer, call_of
-from shops import events_of, refusal_of, replayed_in_reverse, result_of, started
+from shops import events_of, evict, refusal_of, replayed_in_reverse, result_of, started
 
 pytestmark = pytest.mark.flotilla
 agents.set_default_openai_api("chat_completions")
@@ -424,7 +424,7 @@ async def test_a_deploy_that_adds_a_write_does_not_repeat_a_removal(tmp_path: Pa
         await memory.add_items([{"role": "user", "content": each} for each in "ab"])
         async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
             (request,) = await events_of(started := await node.start(chat), ApprovalRequest, 1)
-            await started.pause()
+            await evict(started)
             added.append({"role": "user", "content": "c"})
             await started.resume()
             await answer(started, request.id, True)

@@ -15,7 +15,7 @@ from pydantic_ai.output import Choice, Choices
 import flotilla
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import call_of
-from shops import echo, events_of, replayed_in_reverse, result_of, started
+from shops import echo, events_of, evict, replayed_in_reverse, result_of, started
 from test_pydantic_ai import output, shop
 
 pytestmark = pytest.mark.flotilla
@@ -164,7 +164,7 @@ async def test_a_run_pauses_if_a_deploy_changes_whether_a_past_call_is_inline(or
     async with asyncio.timeout(30), flotilla.Node([support], memory=True) as node:
         run = await node.start(support)
         [request] = await events_of(run, flotilla.agents.ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         del versions[0]
         await run.resume()
         await flotilla.agents.answer(run, request.id, True)

@@ -22,7 +22,7 @@ from flotilla import _attempts, _encoding, openai_agents
 from flotilla.agents import ApprovalRequest, update_transcript
 from flotilla.langgraph import checkpointer, tool
 from model_server import call_of
-from shops import SHOPS, events_of, reason_for_pause, refusal_of, result_of, started
+from shops import SHOPS, events_of, evict, reason_for_pause, refusal_of, result_of, started
 from test_decisions import answer_first
 
 pytestmark = pytest.mark.flotilla
@@ -336,7 +336,7 @@ async def test_a_recorded_result_that_no_longer_fits_its_type_pauses_the_run():
     is_changed = False
     async with started(SHOPS["openai-agents"](charge, refund), "charge;refund", replays=False) as run:
         await events_of(run, ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         is_changed = True
         await run.resume()
         assert "result of tool 'charge'" in await reason_for_pause(run)
@@ -500,7 +500,7 @@ async def test_an_added_question_does_not_make_an_edited_one_repeat_its_at_most_
     ask, questions, payments = SHOPS["openai-agents"](pay, at_most_once=True), ["pay today"], []
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
         await events_of(run := await node.start(shop), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         questions = ["hello", "pay tomorrow"]
         await run.resume()
         assert "starts the at-most-once step tool:pay#1" in await reason_for_pause(run)
@@ -521,7 +521,7 @@ async def test_a_deploy_that_adds_a_first_agent_pauses_the_run(caplog):
     ask, names, payments = SHOPS["langgraph"](pay), "ab", []
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
         await events_of(run := await node.start(shop), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         names = "zab"
         await run.resume()
         assert "recorded for another response" in await reason_for_pause(run)
@@ -544,7 +544,7 @@ async def test_added_middleware_does_not_retry_a_failure_that_the_model_has_seen
     retries, payments = 0, []
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
         await events_of(run := await node.start(shop), ApprovalRequest, 1)
-        await run.pause()
+        await evict(run)
         retries = 1
         await run.resume()
         assert "for a call of tool 'pay'" in await reason_for_pause(run)

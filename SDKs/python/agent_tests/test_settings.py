@@ -35,7 +35,7 @@ from flotilla.langgraph import tool
 from flotilla.openai_agents import model
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import call_of
-from shops import events_of, reason_for_pause, refusal_of, result_of
+from shops import events_of, evict, reason_for_pause, refusal_of, result_of
 
 pytestmark = pytest.mark.flotilla
 
@@ -184,7 +184,7 @@ async def test_a_replay_needs_no_key_and_writes_no_edited_prompt_to_the_session(
         async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
             (request,) = await events_of(run := await node.start(chat), flotilla.agents.ApprovalRequest, 1)
             before = await memory.get_items()
-            await run.pause()
+            await evict(run)
             prompts.append("Be kind.")
             monkeypatch.delenv("OPENAI_API_KEY")
             await run.resume()

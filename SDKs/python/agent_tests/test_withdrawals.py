@@ -8,7 +8,7 @@ import pytest
 import flotilla
 from flotilla import _attempts
 from flotilla.agents import ApprovalAnswer, ApprovalRequest, Text, ToolResult, answer, approval, events
-from shops import echo, events_of, openai_shop, pydantic_shop, reason_for_pause
+from shops import echo, events_of, evict, openai_shop, pydantic_shop, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -75,7 +75,7 @@ async def test_a_run_pauses_if_a_replay_asks_about_other_arguments(remedy):
     arguments = {"order": "A1"}
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
         (request,) = await events_of(run := await node.start(shop), count=1)
-        await run.pause()
+        await evict(run)
         arguments["cents"] = 5
         for _ in range(2):
             await run.resume()

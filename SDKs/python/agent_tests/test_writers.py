@@ -18,7 +18,7 @@ import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import openai_agents
 from flotilla.agents._writers import access_of
-from shops import SHOPS, result_of
+from shops import SHOPS, evict, result_of
 from test_context import asker, asker_of
 
 pytestmark = pytest.mark.flotilla
@@ -266,7 +266,7 @@ async def test_a_deploy_may_add_or_remove_a_tools_change(name, order):
         run = await node.start(support)
         async for event in run.stream(flotilla.agents.events):
             if isinstance(event.value, flotilla.agents.ApprovalRequest):
-                await run.pause()
+                await evict(run)
                 del versions[0]
                 await run.resume()
                 await flotilla.agents.answer(run, event.value.id, True)
