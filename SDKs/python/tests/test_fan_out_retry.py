@@ -1,12 +1,13 @@
 """An operator's retry of branches that have failed together."""
 
 import asyncio
+import contextlib
 
 import pytest
 
 import flotilla
 from flotilla.testing import replay
-from support import node_with, until
+from support import echo, node_with, until
 
 pytestmark = pytest.mark.flotilla
 
@@ -69,3 +70,61 @@ async def test_one_retry_redoes_the_failures_that_no_branch_has_handled(fan_out,
         await asyncio.wait_for(run.result(), 60)
         await replay([order], await run.history())
     assert sorted(shipped) == ([0, 2] if handles else [0, 1, 2])
+
+
+async def with_failing_body(branch):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(branch(1))
+        group.create_task(branch(2))
+        await branch(0)
+
+
+@pytest.mark.parametrize(
+    ("fan_out", "cleans_up"),
+    [(with_gather, False), (with_gather, True), (with_group, False), (with_group, True), (with_failing_body, False)],
+)
+async def test_a_retry_after_a_bug_redoes_the_steps_that_it_has_cancelled(fan_out, cleans_up):
+    shipped, started = [], []
+    has_bug = True
+
+    @flotilla.step
+    async def load() -> None:
+        async def have_others_started():
+            return {1, 2} <= {*started}
+
+        await until(have_others_started)
+
+    @flotilla.step
+    async def ship(number: int) -> None:
+        started.append(number)
+        if has_bug or number < 0:
+            await asyncio.Event().wait()
+        shipped.append(number)
+
+    async def branch(number):
+        if number:
+            return await ship(number)
+        await load()
+        if has_bug:
+            raise KeyError("prise")
+
+    @flotilla.workflow
+    async def order() -> None:
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(ship(-1), 0.1)
+        await echo(0)
+        try:
+            await fan_out(branch)
+        finally:
+            if cleans_up:
+                await echo(1)
+
+    async with node_with(order) as node:
+        run = await node.start(order)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        has_bug, before = False, len(started)
+        await run.retry()
+        await asyncio.wait_for(run.result(), 20)
+        await replay([order], await run.history())
+    assert sorted(shipped) == sorted(started[before:]) == [1, 2]

@@ -65,7 +65,10 @@ package struct ReplayMarker: Hashable, Sendable {
         /// A retry has restarted a stopped function, or the timeouts that were open at the run's timeout.
         case restarted
         /// At a retry, this checkpoint or stream had as many values as the occurrence says. No later call takes one of them.
+        /// The value is the position from which the failure's handler may have written them.
         case written
+        /// This value was written between a failure and its retry, and the function no longer writes it there.
+        case unrepeated
         /// This step has failed in the cleanup before the run continued as new.
         case uncleaned
         /// Cleanup could not wait for a message, because the run was continuing as new.

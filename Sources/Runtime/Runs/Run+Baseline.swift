@@ -70,11 +70,21 @@ extension Run {
             let value = JSONText.string(String(fingerprint(of: step), radix: 16)).bytes
             record(value, as: ReplayMarker(.redone, RecordKey(.step, step)).key, context)
         }
-        for (name, latest) in checkpoints.sorted() where latest.recordedAt > time {
-            let marker = ReplayMarker(.written, RecordKey(.step, StepKey(name.text, latest.count)))
-            if self.steps[marker.key] == nil { record(Array("true".utf8), as: marker.key, context) }
-        }
+        markWrites(afterFailureAt: time, context)
         record(Array("\(min(time, checkedUntil))".utf8), as: Self.baselineKey, context)
+    }
+
+    /// Marks the checkpoints and streams that a failure's handler may have written to.
+    /// - Parameter time: nil for an error of the function's own, which may precede the last values of each stream.
+    mutating func markWrites(afterFailureAt time: Int64?, _ context: ApplyContext) {
+        guard context.featureLevel >= FeatureLevel.release4, checkpoints.count > 0 else { return }
+        let end = time ?? lastOutcomeAt(before: .max)
+        for (name, latest) in checkpoints.sorted() {
+            let start = time == nil && StreamKey.isStream(name) ? lastOutcomeAt(before: latest.recordedAt) : end
+            let marker = ReplayMarker(.written, RecordKey(.step, StepKey(name.text, latest.count)))
+            guard latest.recordedAt > start, steps[marker.key] == nil else { continue }
+            record(Array("\(start)".utf8), as: marker.key, context)
+        }
     }
 }
 

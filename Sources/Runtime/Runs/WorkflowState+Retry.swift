@@ -32,6 +32,7 @@ extension WorkflowState {
                         afterFailureAt: run.firstFailure(of: plan), redoing: plan.steps + plan.interruptedSteps, context
                     )
                 }
+                if run.firstFailure(of: plan) == nil { run.markWrites(afterFailureAt: nil, context) }
                 run.forget(plan, context)
                 run.interruptedAt = 0
             } else if run.status == .failed {

@@ -97,11 +97,11 @@ extension Run {
 
     /// Limits the markers of a retry to the values that the fork has inherited, so that a replay skips none of its own.
     mutating func fitRetriedWrites() {
-        for (key, step) in steps.members.filter({ ReplayMarker($0.key)?.kind == .written }).sorted(by: {
-            $0.key < $1.key
-        }) {
-            let count = ReplayMarker(key).flatMap { checkpoints[$0.call.key.name]?.count } ?? 0
-            guard count < key.occurrence else { continue }
+        for (key, step) in steps.members.filter({ ReplayMarker($0.key) != nil }).sorted(by: { $0.key < $1.key }) {
+            guard let marker = ReplayMarker(key) else { continue }
+            let count = checkpoints[marker.call.key.name]?.count ?? 0
+            if marker.kind == .unrepeated, count <= key.occurrence { steps.remove(key) }
+            guard marker.kind == .written, count < key.occurrence else { continue }
             steps.remove(key)
             if case let fitted = StepKey(key.name.text, count), count > 0, steps[fitted] == nil {
                 steps.insert(step, for: fitted)

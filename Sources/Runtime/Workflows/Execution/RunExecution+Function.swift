@@ -15,7 +15,7 @@ extension RunExecution {
             result = .success(try environment.codec.encode(output))
         } catch let error where isCancellation(error) || wrapsCancellation(error) {
             result = .cancelled
-            let found = state.withLock { $0.failures }.plan(after: error)
+            let found = state.withLock { $0.failures }.plan(after: error, mayBeOwn: false)
             if followsRelease4, found.isCompensated || !found.timers.isEmpty { plan = found }
         } catch let error as WorkflowError where error.code == .undecodableInput && hasLostInput {
             _ = stopForMismatch(error, at: nil)
@@ -23,7 +23,7 @@ extension RunExecution {
         } catch let error where environment.context.featureLevel.agreed >= FeatureLevel.release3 {
             guard Task.isCancelled || !pausesForEarlyFailure(error) else { return }
             result = .failure(WorkflowFailure(withCauseOf: error).mappingCause(environment.codec.encode))
-            plan = state.withLock { $0.failures }.plan(after: error)
+            plan = state.withLock { $0.failures }.plan(after: error, mayBeOwn: followsRelease4)
         } catch {
             result = .failure(WorkflowFailure(error))
         }

@@ -32,9 +32,15 @@ extension RunExecution {
         try begin("checkpoint", name, counter: .checkpoints)
         defer { finish("checkpoint", name) }
         _ = count(name, counter: .checkpoints)
+        while try await !appendInNextSlot(bytes, to: key, keepLast) {}
+    }
+
+    /// Returns false if the slot holds a value that only the way to a retried failure has written.
+    private func appendInNextSlot(_ bytes: [UInt8], to key: ByteText, _ keepLast: Int?) async throws -> Bool {
         let slot = nextSlot(of: key, closes: StreamRecord.kind(of: bytes) == .close)
-        let record = RecordKey(.checkpoint, StepKey(name, slot.number))
-        warnIfLate(record)
+        let record = RecordKey(.checkpoint, StepKey(key.text, slot.number))
+        let match = match(ofWrite: record.key)
+        if match == .byOrder { warnIfLate(record) }
         let isLastJob = executor.isLastJob
         state.withLock { state in
             let isAlone =
@@ -47,7 +53,8 @@ extension RunExecution {
         {
             let keeping = keeping(keepLast, at: record.key, of: bytes)
             writeBehind(.setCheckpoint(address, record.key, value: bytes, keeping: keeping))
-            return state.withLock { $0.checkpoints.didWrite(bytes, as: record.key) }
+            state.withLock { $0.checkpoints.didWrite(bytes, as: record.key) }
+            return true
         }
         if inheritedPlace(of: record) != nil, !isRecorded(record), !isDryRun {
             // The call has its outcome already, and later outcomes must not overtake it during the write.
@@ -61,11 +68,13 @@ extension RunExecution {
             write(bytes, to: key, slot, keepLast) { if let error = $0 { self.fail(record, error) } }
         }
         guard case .outcome(.value(let latest)) = reply else { throw unexpected(record) }
+        guard try takes(latest, at: record.key, for: bytes, match) else { return false }
         withWriter(of: key) { $0.note(latest.isEmpty ? bytes : latest, in: slot) }
         let wasDropped = latest.isEmpty && slot.number < recorded.checkpoints[key]?.dropped ?? 0
         state.withLock {
             $0.checkpoints.didWrite(latest.isEmpty ? bytes : latest, as: record.key, wasDropped: wasDropped)
         }
+        return true
     }
 
     /// A deploy that removes a write leaves its record to a later one. A loop over a set can look the same.
@@ -112,29 +121,6 @@ extension RunExecution {
                 metadata)
         }
         return count == Self.keepingOfNode ? Self.keepingOfNode | needed : max(count, needed)
-    }
-
-    /// Passes over the values that the handler of a retried failure has written.
-    private func nextSlot(of key: ByteText, closes: Bool) -> CheckpointWriter.Slot {
-        let (earlier, retriedAt) = state.withLock { state in
-            let position = state.scheduler.position.ofWaits
-            return (
-                state.matcher.writesBeforeRetries(of: key, at: position),
-                state.matcher.retries.lazy.map(\.retriedAt).filter { $0 < position }.max()
-            )
-        }
-        while true {
-            let slot = withWriter(of: key) { writer in
-                let slot = writer.claimForFunction()
-                if closes { writer.noteClose(in: slot) }
-                return slot
-            }
-            guard slot.number < earlier, slot.number < recorded.checkpoints[key]?.count ?? 0 else {
-                if let retriedAt { withWriter(of: key) { $0.skipPositions(from: slot.number, before: retriedAt) } }
-                return slot
-            }
-            claim(RecordKey(.checkpoint, StepKey(key.text, slot.number)))
-        }
     }
 
     private func appendInsideStep(_ bytes: [UInt8], to key: ByteText, _ keepLast: Int?, _ heart: StepHeart) async throws

@@ -75,6 +75,7 @@ struct CallMatcher {
     private var replaced: Set<RecordKey> = []
     /// The times of each retried failure and of its retry.
     private(set) var retries: [(failedAt: Int64, retriedAt: Int64)] = []
+    private(set) var retriedWrites: [ByteText: [RetriedWrites]] = [:]
     /// The steps that were recorded between such a failure and its retry, by name and in order.
     private var failedPath: [ByteText: ArraySlice<RecordKey>] = [:]
     /// The fingerprints of the steps that a retry has forgotten and no call has taken.
@@ -107,7 +108,9 @@ struct CallMatcher {
         (baseline, orderedUntil) = (run.replayBaseline, run.isBaselineOfOperator ? .max : run.checkedUntil)
         var names: Set<ByteText> = []
         run.steps.visit { key, step in
-            if let marker = ReplayMarker(key) { markers[marker] = step.recordedAt }
+            guard let marker = ReplayMarker(key) else { return }
+            markers[marker] = step.recordedAt
+            if marker.kind == .written { retriedWrites[marker.call.key.name, default: []].append(.init(key, step)) }
         }
         retries = markers.filter { $0.key.kind == .retried }.map {
             (Int64(clamping: $0.key.call.key.occurrence), $0.value)
@@ -296,13 +299,6 @@ struct CallMatcher {
     /// Whether a record followed a failure, and the call at `position` follows its retry.
     func isOfFailedPath(_ record: Record, at position: Int64) -> Bool {
         retries.contains { $0.failedAt < record.time && record.time < $0.retriedAt && $0.retriedAt < position }
-    }
-
-    /// The number of a checkpoint's values from before the retries that precede `position`.
-    func writesBeforeRetries(of name: ByteText, at position: Int64) -> UInt64 {
-        guard !retries.isEmpty else { return 0 }
-        return markers.lazy.filter { $0.key.kind == .written && $0.key.call.key.name == name && $0.value < position }
-            .map(\.key.call.key.occurrence).max() ?? 0
     }
 
     /// Whether strict mode keeps a record from a call with another fingerprint. Edits from before that mode stay.

@@ -156,10 +156,12 @@ package struct HistoryReplay {
             }
         }
         // Nor for the values that the handler of a retried failure wrote.
-        let retries = CallMatcher(run).retries
-        for event in history.events
-        where retries.contains(where: { $0.failedAt < event.recordedAt && event.recordedAt < $0.retriedAt }) {
-            if case .checkpoint = event.detail { used.insert(event.record) }
+        let retried = CallMatcher(run).retriedWrites
+        for event in history.events {
+            guard case .checkpoint = event.detail, let retries = retried[event.record.key.name] else { continue }
+            if retries.contains(where: { $0.failedAt < event.recordedAt && event.recordedAt < $0.retriedAt }) {
+                used.insert(event.record)
+            }
         }
         var lines: [String] = []
         var differs = false

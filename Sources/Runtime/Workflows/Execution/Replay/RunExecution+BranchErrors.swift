@@ -32,6 +32,7 @@ extension RunExecution {
         let type = BranchScope.digest(Array(text.utf8.prefix { $0 != UInt8(ascii: ":") }))
         let marker = ReplayMarker(.thrown, RecordKey(.step, StepKey(type, 0)))
         let isToBeRecorded = state.withLock { state in
+            state.failures.noteOwnError(text)
             let position = state.scheduler.position.ofWaits
             if !state.unclaimed.isEmpty { state.unclaimed.noteFailedBranch(text, at: position) }
             guard recorded.steps[marker.key] == nil, state.markers.insert(marker).inserted else { return false }

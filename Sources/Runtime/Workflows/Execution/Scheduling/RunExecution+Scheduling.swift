@@ -65,9 +65,10 @@ extension RunExecution {
         let known = try await claimOutcome(of: record, kind)
         let isLast = executor.isLastJob
         let now = environment.loop.now
+        let isCleanup = kind != .record && (Task.isCancelled || BranchScope.current.isShielded)
         let (reply, isToBeWatched) = state.withLock { state -> (PendingCall.Reply?, Bool) in
             state.eviction.touch(at: now)
-            if kind != .record { state.failures.noteCall() }
+            if kind != .record { state.failures.noteCall(isCleanup: isCleanup) }
             var traits = traits
             traits.isInDoubt = traits.isInDoubt && state.scheduler.deliveredUntil <= recorded.interruptedAt
             traits.keepsRetrying = traits.wasInDoubt || traits.keepsRetrying && traits.isInDoubt

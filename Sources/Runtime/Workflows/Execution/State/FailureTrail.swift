@@ -26,6 +26,10 @@ struct FailureTrail {
     private var expiredTimers: Set<StepKey> = []
     private var compensations: [(order: Int, firstStep: CompensationScope.FirstStep?)] = []
     private var rejectingHandlers: [String] = []
+    /// When the body made its latest call, other than cleanup.
+    private var lastCall = 0
+    /// When a branch has thrown an error of its own, by the start of that error's text.
+    private var ownErrors: [ByteText: Int] = [:]
     private var clock = 0
 
     mutating func tick() -> Int {
@@ -33,7 +37,20 @@ struct FailureTrail {
         return clock
     }
 
-    mutating func noteCall() { isLastUnanswered = false }
+    mutating func noteCall(isCleanup: Bool) {
+        isLastUnanswered = false
+        if !isCleanup { lastCall = tick() }
+    }
+
+    /// The branches around the one that has thrown an error may throw it again.
+    mutating func noteOwnError(_ text: String) {
+        let key = Self.start(of: text)
+        if ownErrors[key, default: 0] <= lastCall { ownErrors[key] = tick() }
+    }
+
+    private static func start(of text: String) -> ByteText {
+        ByteText(String(decoding: text.utf8.prefix(100).prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self))
+    }
 
     /// The sender of an update has got an error as its answer, so no retry redoes the calls of its handler.
     mutating func noteRejection(byHandler prefix: String) {
@@ -86,11 +103,12 @@ struct FailureTrail {
     }
 
     /// Returns what a retry does after the body has thrown `error`.
-    func plan(after error: any Error) -> RetryPlan {
+    /// - Parameter mayBeOwn: whether an error without a failed call behind it counts as the cause of cancellations.
+    func plan(after error: any Error, mayBeOwn: Bool) -> RetryPlan {
         func isRejected(_ call: StepKey) -> Bool {
             rejectingHandlers.contains { call.name.text.utf8.contains($0.utf8) }
         }
-        var plan = planOfAllBranches(after: error)
+        var plan = planOfAllBranches(after: error, mayBeOwn)
         plan.steps.removeAll(where: isRejected)
         plan.interruptedSteps.removeAll(where: isRejected)
         plan.timers.removeAll(where: isRejected)
@@ -98,7 +116,7 @@ struct FailureTrail {
         return plan
     }
 
-    private func planOfAllBranches(after error: any Error) -> RetryPlan {
+    private func planOfAllBranches(after error: any Error, _ mayBeOwn: Bool) -> RetryPlan {
         let index = mutated(.retriesHandledFailure) ? entries.indices.last : index(of: error)
         let cause = index.map { entries[$0] }
         if let cause, cause.isOfUndo { return cause.redo }
@@ -110,10 +128,11 @@ struct FailureTrail {
             plan.forkStep = undone.compactMap(\.firstStep).min { $0.order < $1.order }?.step
             return plan
         }
-        guard let cause else { return RetryPlan() }
+        guard cause != nil || mayBeOwn else { return RetryPlan() }
+        let start = cause?.order ?? min(lastCall, ownErrors[Self.start(of: "\(WorkflowFailure(error))")] ?? .max)
         // What a timeout cancelled is redone only if that timeout starts over. Outer calls end last.
-        var (plan, timers) = (cause.redo, Set(cause.redo.timers))
-        for call in cancelled.reversed() where call.order > cause.order && call.timeout.map(timers.contains) != false {
+        var (plan, timers) = (cause?.redo ?? RetryPlan(), Set(cause?.redo.timers ?? []))
+        for call in cancelled.reversed() where call.order > start && call.timeout.map(timers.contains) != false {
             plan.add(call.redo)
             timers.formUnion(call.redo.timers)
         }

@@ -31,6 +31,30 @@ import Testing
         #expect(world.effects == ["item 0", "item 1 failed", "item 1", "item 9"])
     }
 
+    @Test("a retry after the fix of a branch's own error redoes the sibling that it cancelled")
+    func ownError() async throws {
+        struct Bug: Error {}
+        let version = { (hasBug: Bool) in
+            Semantics.workflow { [world] context in
+                try await withThrowingTaskGroup(of: Void.self) { group in
+                    group.addTask { try await world.step("ship", context, seconds: 9) }
+                    group.addTask {
+                        try await world.step("load", context, seconds: 1)
+                        if hasBug { throw Bug() }
+                    }
+                    for try await _ in group {}
+                }
+            }
+        }
+        try await Semantics.play(version(true)) { simulation in
+            #expect(try await simulation.status(after: 5) == .failed)
+            try await simulation.redeploy([version(false)])
+            try await simulation.control("run", .retry)
+            #expect(try await simulation.status(after: 30) == .completed)
+        }
+        #expect(world.effects == ["load", "ship"])
+    }
+
     @Test("a failure that the code handled stays recorded, even if it came after the failure that ended the run")
     func handled() async throws {
         try await retry { context in

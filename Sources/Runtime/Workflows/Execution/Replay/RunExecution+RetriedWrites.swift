@@ -1,0 +1,68 @@
+import FlotillaIO
+import FlotillaRuns
+import FlotillaValues
+
+// Between a failure and its retry, the failure's handler and the other branches have written to the same series. After the
+// retry, the handler's writes are missing, and a branch that the failure had cancelled may make new ones at those positions.
+
+/// What a retry has found in a checkpoint or a stream.
+struct RetriedWrites {
+    var count: UInt64
+    var failedAt: Int64
+    var retriedAt: Int64
+
+    init(_ marker: StepKey, _ record: Run.Step) {
+        (count, retriedAt) = (marker.occurrence, record.recordedAt)
+        failedAt = Int64(String(decoding: record.value, as: UTF8.self)) ?? record.recordedAt
+    }
+}
+
+extension RunExecution {
+    /// How a write of the function is matched with the value in its slot.
+    enum WriteMatch {
+        case byOrder, byValue, never
+    }
+
+    /// Passes over the values that the handler of a retried failure has written.
+    func nextSlot(of key: ByteText, closes: Bool) -> CheckpointWriter.Slot {
+        let (earlier, retriedAt) = state.withLock { state in
+            let position = state.scheduler.position.ofWaits
+            return (
+                state.matcher.retriedWrites[key]?.lazy.filter { $0.retriedAt < position }.map(\.count).max() ?? 0,
+                state.matcher.retries.lazy.map(\.retriedAt).filter { $0 < position }.max()
+            )
+        }
+        while true {
+            let slot = withWriter(of: key) { writer in
+                let slot = writer.claimForFunction()
+                if closes { writer.noteClose(in: slot) }
+                return slot
+            }
+            guard slot.number < earlier, slot.number < recorded.checkpoints[key]?.count ?? 0 else {
+                if let retriedAt { withWriter(of: key) { $0.skipPositions(from: slot.number, before: retriedAt) } }
+                return slot
+            }
+            claim(RecordKey(.checkpoint, StepKey(key.text, slot.number)))
+        }
+    }
+
+    /// Only the replays before the next new value compare. Later ones follow the markers, whatever a deploy has edited.
+    func match(ofWrite slot: StepKey) -> WriteMatch {
+        guard let count = recorded.checkpoints[slot.name]?.count, slot.occurrence < count else { return .byOrder }
+        return state.withLock { state in
+            guard !state.matcher.retriedWrites.isEmpty else { return .byOrder }
+            if state.matcher.has(.unrepeated, RecordKey(.step, slot)) { return .never }
+            let retry = state.matcher.retriedWrites[slot.name]?.first { $0.count == count }
+            return retry?.failedAt ?? .max <= state.scheduler.position.ofWaits ? .byValue : .byOrder
+        }
+    }
+
+    /// Whether a write takes the stored value for its own. A dropped one is empty, and shows no difference.
+    func takes(_ stored: [UInt8], at slot: StepKey, for bytes: [UInt8], _ match: WriteMatch) throws -> Bool {
+        guard match == .byValue, !stored.isEmpty, stored != bytes else { return match != .never }
+        let areValues = StreamRecord.kind(of: stored) == nil && StreamRecord.kind(of: bytes) == nil
+        if areValues, try readable(stored) == readable(bytes) { return true }
+        record(ReplayMarker(.unrepeated, RecordKey(.step, slot)))
+        return false
+    }
+}
