@@ -227,8 +227,16 @@ class Workflow(Generic[In, Out]):
         return _field_sets.restored(await self._fixed(execution, decode, value, given, payload), sent)
 
     async def _run(self, sent: bytes) -> Out:
-        given = parse(payload := _field_sets.unlisted(sent))
         execution = required("a workflow")
+        try:
+            return await self._call(execution, sent)
+        except Exception as problem:
+            if execution.before_failure is not None and not execution.is_over:
+                await execution.before_failure(problem)
+            raise
+
+    async def _call(self, execution: Execution, sent: bytes) -> Out:
+        given = parse(payload := _field_sets.unlisted(sent))
         execution.workflow = self
         if self._input is None or (self._further and await self._is_by_name(execution, self._input, given)):
             del given

@@ -43,6 +43,7 @@ from .agents._calls import (
 )
 from .agents._connections import guard_connections
 from .agents._decisions import needs_same_approvals
+from .agents._endings import endings
 from .agents._errors import CallFailed
 from .agents._openai_mcp import DURABLE, mcp_server
 from .agents._openai_sessions import DurableSession
@@ -116,16 +117,18 @@ _first_agent: ContextVar[tuple[str, object]] = ContextVar("flotilla.first_agent"
 @functools.wraps(_run)
 async def _run_checked(self: AgentRunner, starting_agent: Agent[Any], *args: Any, **kwargs: Any) -> RunResult:
     """The SDK starts the delegates of `as_tool` itself, and not through `run`."""
+    input = args[0] if args else kwargs.get("input")
     if in_workflow():
         config = kwargs.get("run_config") or {}
         _check_agent(starting_agent, config.get("model") if isinstance(config, dict) else config.model, set())
-        _begin_turn(args[0] if args else kwargs.get("input"), kwargs)
+        _begin_turn(input, kwargs)
     outer, context = _first_agent.get(), kwargs.get("context")
-    _first_agent.set(
-        (starting_agent.name, context.context if isinstance(context, agents.RunContextWrapper) else context)
-    )
+    context = context.context if isinstance(context, agents.RunContextWrapper) else context
+    _first_agent.set((starting_agent.name, context))
     try:
         async with agent_run() if in_workflow() else contextlib.nullcontext():
+            if in_workflow() and isinstance(input, str | list):
+                endings().begin(starting_agent.name, input, context)
             return await _run(self, starting_agent, *args, **kwargs)
     except (Exception, asyncio.CancelledError):
         _openai_tools.forget_interruptions()

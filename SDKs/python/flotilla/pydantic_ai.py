@@ -49,6 +49,7 @@ from .agents._calls import Options, as_plain_call, check_plain_call, record, ref
 from .agents._connections import guard_connections
 from .agents._context import own_context, unchangeable
 from .agents._decisions import decisions
+from .agents._endings import endings
 from .agents._outputs import with_defaults
 from .agents._pydantic_backend import Backend, Denied, call_of, identity_of
 from .agents._pydantic_outputs import Processing, output_functions, processing
@@ -351,17 +352,22 @@ def _iterate_checked(agent: Agent[Any, Any], /, *args: Any, **kwargs: Any) -> An
     if Durability.from_agent(agent) is None:
         refuse(f"agent '{agent.name}' is not durable; create it with capabilities=[flotilla.pydantic_ai.Durability()]")
     schemas = agent._output_schema, agent._prepare_output_schema(kwargs.get("output_type"))
-    return _as_agent_run(_iterate(agent, *args, **kwargs), schemas)
+    start = agent.name or "", args[0] if args else kwargs.get("user_prompt"), kwargs.get("deps")
+    return _as_agent_run(_iterate(agent, *args, **kwargs), schemas, start)
 
 
 @contextlib.asynccontextmanager
-async def _as_agent_run(iteration: Any, schemas: tuple[Any, ...]) -> AsyncIterator[Any]:
+async def _as_agent_run(
+    iteration: Any, schemas: tuple[Any, ...], start: tuple[str, object, object]
+) -> AsyncIterator[Any]:
     outer = _output_schemas.get()
     _output_schemas.set(schemas)
     try:
         with _pydantic_sessions.keeping_sessions():
-            async with agent_run(), iteration as run:
-                yield run
+            async with agent_run():
+                endings().begin(*start)
+                async with iteration as run:
+                    yield run
     finally:
         _output_schemas.set(outer)
 

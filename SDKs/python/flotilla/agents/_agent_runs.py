@@ -111,6 +111,8 @@ class AgentRun:
     response_id = ""
     #: Gets the run's error, or None, after its tools have ended.
     on_end: Callable[[BaseException | None], Awaitable[None]] | None = None
+    #: Gets the same after that.
+    on_ending: Callable[[BaseException | None], Awaitable[None]] | None = None
 
     def __init__(self) -> None:
         self._execution, outer = required("an agent"), _current.get()
@@ -185,8 +187,9 @@ class AgentRun:
                 for tool in tools:
                     tool.interrupt()
                 await asyncio.wait([tool.task for tool in tools])
-        if self.on_end is not None and isinstance(problem, Exception | None):
-            await self.on_end(problem)
+        for check in self.on_end, self.on_ending:
+            if check is not None and isinstance(problem, Exception | None):
+                await check(problem)
 
     def _warn_of_running_tools(self, problem: Exception) -> None:
         for tool in self._tools if "GraphBubbleUp" not in _class_names(problem) else ():
@@ -226,6 +229,12 @@ def _may_stream_agent(generator: Any) -> bool:
 
 def _is_timeout(problem: BaseException | None) -> bool:
     return any(_failures.is_expiry(each) or type(each).__name__ in _TIMEOUTS for each in causes(problem))
+
+
+def is_own_failure(problem: BaseException) -> bool:
+    """Whether an agent has failed by itself, and was not stopped or interrupted."""
+    is_stopped = _is_timeout(problem) or any(isinstance(each, RunCancelled) for each in _failures.chain(problem))
+    return not is_stopped and "GraphBubbleUp" not in _class_names(problem)
 
 
 def _class_names(value: object) -> list[str]:

@@ -33,6 +33,7 @@ from ._captures import watching_captures
 from ._context import Changes, lost
 from ._context_locks import access, await_writers, lock_holders, lock_of
 from ._decisions import decisions
+from ._endings import endings
 from ._equal_requests import check_captures, place_of
 from ._errors import CallFailed, original, restore
 from ._events import Event, ToolCall, ToolResult, events, has_large_number, recordable, well_formed, without_iterators
@@ -276,7 +277,7 @@ async def request_model(
     proceed()
     marks = branches and branches.marks()
     calls = await decisions().move_on(answered)
-    await decisions().ask_again(asker)
+    await endings().before_request(asker, answers_calls=bool(calls))
     own = digest([asker, identity, calls, enclosing_origin()])
     subject = {} if calls else subject_of(context, settings)
     # The keys of answered calls are unique.
@@ -297,7 +298,8 @@ async def request_model(
     check_subject(asker or "a model", subject, recorded.get("subject", {}))
     if recorded["place"][0] != own:
         _check_by_order(asker, recorded, branches)
-    decisions().expect(calls_in(recorded["response"]), recorded["id"], asker, is_in_loop=branches is None)
+    expected = decisions().expect(calls_in(recorded["response"]), recorded["id"])
+    endings().after_response(recorded["id"], asker, expected, is_in_loop=branches is None)
     return recorded["response"]
 
 

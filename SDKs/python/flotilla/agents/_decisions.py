@@ -30,13 +30,14 @@ _MEANINGS = {
     "failed": "the agent's failure before any start",
 }
 _STARTS = ("step", "inline", "invalid")
+_MOMENT = "_flotilla_moment"
 
 #: Set for an agent that makes other steps if it asks, so that a replay cannot ask in its place.
 needs_same_approvals = ContextVar("flotilla.needs_same_approvals", default=False)
 
 
 @dataclasses.dataclass(eq=False)
-class _Open:
+class OpenCall:
     """A call of the model whose result no request has held yet."""
 
     call: ToolCall
@@ -53,41 +54,29 @@ class _Open:
         return bool(self.decisions) and self.decisions[-1] in _STARTS
 
 
-@dataclasses.dataclass(eq=False)
-class _Response:
-    id: str
-    asker: str
-    #: The agent's run, unless its requests may be independent, as those of a node are.
-    run: AgentRun | None
-    calls: list[_Open]
-
-
 class Decisions:
     """The decisions of one execution."""
 
     def __init__(self) -> None:
-        self._open: list[_Open] = []
+        self._open: list[OpenCall] = []
         #: The recorded starts that have answered an approval which a deploy has added.
         self._granted = collections.defaultdict[str, list[Any]](list)
         # A replay would get parallel replies in one turn, and the first execution in several.
         self._lock = asyncio.Lock()
         self.latest_response = ""
-        #: The responses that no request has followed, by the owner of their calls.
-        self._last = collections.defaultdict[AgentRun, list[_Response]](list)
+        self._latest_moment: float | None = None
+        required("an agent").before_failure = self._before_failure
 
-    def expect(self, calls: Collection[ToolCall], response_id: str, asker: str, *, is_in_loop: bool) -> None:
-        """Takes the calls of a response. `is_in_loop` says that the next request of its run would follow from it."""
+    def expect(self, calls: Collection[ToolCall], response_id: str) -> list[OpenCall]:
+        """Takes the calls of a response."""
         run, self.latest_response = owner(), response_id
-        entries = [_Open(call, digest([response_id, call]), run, has_siblings=len(calls) > 1) for call in calls]
+        entries = [OpenCall(call, digest([response_id, call]), run, has_siblings=len(calls) > 1) for call in calls]
         self._open += entries
         if (innermost := current_agent()) is not None:
             innermost.response_id = response_id
-        if run is not None and innermost is not None:
+        if run is not None:
             run.on_end = functools.partial(self._end, run)
-            if is_in_loop or entries:
-                self._last[run].append(_Response(response_id, asker, innermost if is_in_loop else None, entries))
-            if is_in_loop and innermost is not run:
-                innermost.on_end = functools.partial(self._end_inner, run, innermost)
+        return entries
 
     async def decide(self, call: ToolCall, wanted: str, detail: object, context: object) -> list[Any]:
         """Returns the decision to follow, and its detail. A replay may differ only in whether it asks.
@@ -101,7 +90,7 @@ class Decisions:
         entry = min(
             (each for each in self._open if each.call.call_id == call.call_id),
             key=lambda each: (each.call != call, each.owner is not run, len(each.decisions)),
-            default=_Open(call, key, run),
+            default=OpenCall(call, key, run),
         )
         origin.set(enclosing_origin() + own_place.get() if entry.key == key else entry.key)
         recorded = await self._fix(entry, wanted, detail)
@@ -143,58 +132,41 @@ class Decisions:
             await self._leave(each, decision, required("an agent").time() if each.has_failed else None)
         return sorted(keys)
 
-    async def ask_again(self, asker: str) -> None:
-        """Follows `move_on` for a model request, which shows that an earlier response was not the last."""
-        last = self._last.get(run, []) if (run := owner()) is not None else []
-        # After an approval, a framework may continue in another inner run.
-        followed = [
-            each
-            for each in last
-            if (each.run, each.asker) == (current_agent(), asker) or any(call.is_answered for call in each.calls)
-        ]
-        last[:] = [each for each in last if each not in followed]
-        for each in followed:
-            await self._judge(each, is_last=False)
-
-    async def _judge(self, response: _Response, *, is_last: bool) -> None:
-        execution = required("an agent")
-        was_last, time = await self.fixed(f"last:{response.id}", [is_last, execution.time()])
-        # A call that an operator's retry has redone may lead to another request.
-        if was_last != is_last and not (retried_failures() and execution.time() > time):
-            execution.doubt(
-                f"'{response.asker or 'a model'}' would {'end at' if is_last else 'continue after'} a past response, "
-                "unlike in its history, so its final answer may differ from the one that the run has used; "
-                "a validator, an output type or a rule for stopping has changed"
-            )
-
-    async def _end_inner(self, outer: AgentRun, run: AgentRun, problem: BaseException | None) -> None:
-        """The code around a nested agent uses its answer before the outer run ends."""
-        last = self._last.get(outer, [])
-        answers = [each for each in last if each.run is run and not each.calls]
-        last[:] = [each for each in last if each not in answers]
-        for each in answers if problem is None else ():
-            await self._judge(each, is_last=True)
-
     async def _end(self, run: AgentRun, problem: BaseException | None) -> None:
-        last = self._last.pop(run, [])
         # A strict run pauses for a bug, and its fix must be free to start the calls.
-        if _failures.bug(problem) is None:
-            # An operator's retry may redo a failed call, and the agent then continues at a later time.
-            time = required("an agent").time() if problem and _failures.origins(problem) else None
-            for each in [each for each in self._open if each.owner is run]:
-                each.is_orphan = True
-                if not each.is_started:
-                    await self._leave(each, "ended" if problem is None else "failed", time)
-        for response in last if problem is None else ():
-            # A call that has not started has its own record, and may only wait for an approval.
-            if all(call.is_started for call in response.calls):
-                await self._judge(response, is_last=True)
+        if _failures.bug(problem) is not None:
+            return
+        # An operator's retry may redo a failed call, and the agent then continues at a later time.
+        detail = problem and [required("an agent").time(), bool(_failures.origins(problem))]
+        for each in [each for each in self._open if each.owner is run]:
+            each.is_orphan = True
+            if not each.is_started:
+                self.note_moment(problem)
+                await self._leave(each, "ended" if problem is None else "failed", detail)
 
-    async def _leave(self, entry: _Open, wanted: str, time: float | None = None) -> None:
-        if (recorded := (await self._fix(entry, wanted, time))[0]) != wanted:
+    def note_moment(self, problem: BaseException | None) -> None:
+        """Precedes a record of how an agent ends. If the run fails right after it, a fix may change that."""
+        self._latest_moment = required("an agent").time()
+        if problem is not None:
+            vars(problem).setdefault(_MOMENT, self._latest_moment)
+
+    async def _before_failure(self, problem: Exception) -> None:
+        execution = required("an agent")
+        moments = {vars(link).get(_MOMENT) for link in _failures.chain(problem)}
+        moments |= {self._latest_moment} & {execution.time()}
+        # A failure in the middle of a history is a deploy's.
+        for each in () if execution.is_replaying else sorted(filter(None, moments)):
+            await self._next(f"failed:{each}", True, 0)
+
+    async def has_run_failed_at(self, moment: float) -> bool:
+        """Whether an agent's outcome at that time has led to a failure of the run, which an operator has retried."""
+        return bool(await self._next(f"failed:{moment}", False, 0))
+
+    async def _leave(self, entry: OpenCall, wanted: str, detail: object = None) -> None:
+        if (recorded := (await self._fix(entry, wanted, detail))[0]) != wanted:
             required("an agent").doubt(_difference(entry.call, recorded, wanted))
 
-    async def _fix(self, entry: _Open, wanted: str, detail: object = None) -> list[Any]:
+    async def _fix(self, entry: OpenCall, wanted: str, detail: object = None) -> list[Any]:
         execution, key, place = required("an agent"), entry.key, len(entry.decisions)
         entry.decisions.append(wanted)
         entry.has_failed = False
@@ -203,7 +175,8 @@ class Decisions:
             while not recorded:
                 recorded = await self._next(key, [wanted, detail])
                 if recorded[0] == "failed" != wanted:
-                    if recorded[1] is None or execution.time() <= recorded[1]:
+                    time, is_of_call = recorded[1]
+                    if not (is_of_call and execution.time() > time) and not await self.has_run_failed_at(time):
                         execution.doubt(_difference(entry.call, "failed", wanted))
                     recorded = []
                 elif recorded[0] == "answered" != wanted and _may_be_redone(recorded[1]):

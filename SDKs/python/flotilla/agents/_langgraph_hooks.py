@@ -37,6 +37,7 @@ from . import _langgraph_chains, _langgraph_sends
 from ._agent_runs import AgentRun, ends_agent, proceed
 from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
+from ._endings import endings
 from ._langgraph_answers import answers_of
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids, thread_of
@@ -134,7 +135,7 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
         (failed_tasks().add if has_failed else failed_tasks().discard)(task.id)
         if isinstance(exception, GraphInterrupt):
             answers_of(task.id).note_interrupt(task.writes, exception)
-            interrupt_ids().note(task.config, task.input, exception.args[0])
+            interrupt_ids().note(task, exception)
         else:
             withdraw(requests_of(task.config), task.id)
     _commit(self, task, exception)
@@ -285,9 +286,11 @@ async def _back_off(seconds: float) -> None:
 
 
 def _as_streamed_agent_run(method: Any) -> Any:
-    async def parts(inner: Any) -> AsyncIterator[Any]:
+    async def parts(inner: Any, name: str, input: object, context: object) -> AsyncIterator[Any]:
         before, caller = outer_nodes.get(), node_of(ensure_config())
         async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
+            with run.entered():
+                endings().begin(name, input, context, is_graph=True)
             while True:
                 # A generator shares its reader's context, and the reader's own calls are no part of the run.
                 with run.entered():
@@ -303,8 +306,14 @@ def _as_streamed_agent_run(method: Any) -> Any:
             await interrupt_ids().record()
 
     @functools.wraps(method)
-    def stream(*args: Any, **kwargs: Any) -> Any:
-        return parts(method(*args, **kwargs)) if in_workflow() else method(*args, **kwargs)
+    def stream(graph: Any, input: Any, config: Any = None, **kwargs: Any) -> Any:
+        inner = method(graph, input, config, **kwargs)
+        if not in_workflow():
+            return inner
+        # A resumption has no input of its own.
+        thread = str((config or {}).get("configurable", {}).get("thread_id"))
+        given = thread if input is None or isinstance(input, Command) else input
+        return parts(inner, graph.get_name(), given, kwargs.get("context"))
 
     return stream
 

@@ -3,11 +3,16 @@
 IDs derive from step numbers, which shift if a deploy adds a node or middleware.
 """
 
+import dataclasses
+import dis
+import traceback
 from collections.abc import Iterable
 from typing import Any
+from uuid import uuid4
 
 from langchain_core.messages import AIMessage
-from langgraph.types import Interrupt
+from langgraph.errors import GraphInterrupt
+from langgraph.types import Interrupt, interrupt
 
 from .._execution import required
 from ._calls import refuse
@@ -32,10 +37,33 @@ def _made_calls(state: object) -> str:
     return digest(next((each.tool_calls for each in answers), None))
 
 
-def _subject(state: object, interrupt: Interrupt) -> list[str]:
+def _subject(state: object, own: Interrupt) -> list[str]:
     """Returns the digests of its node's input and of its value."""
     members = {name: digest_of_member(item) for name, item in members_of(state).items()}
-    return [digest(members), digest_of_member(interrupt.value)]
+    return [digest(members), digest_of_member(own.value)]
+
+
+def _source(node: str, raised: GraphInterrupt) -> str:
+    """Stands for the code that asks: its node, its function, and how many calls of `interrupt` that has."""
+    stack = [frame.f_code for frame, _ in traceback.walk_tb(raised.__traceback__)]
+    if stack[-1:] != [interrupt.__code__] or len(stack) < 2:
+        return digest(node)
+    calls = sum(each.argval == "interrupt" and "LOAD" in each.opname for each in dis.get_instructions(stack[-2]))
+    return digest([node, stack[-2].co_name, calls])
+
+
+@dataclasses.dataclass
+class _Question:
+    interrupt: Interrupt
+    thread: str
+    source: str
+    subject: list[str]
+    made_calls: str
+    branches: Branches
+
+    def replaces(self, source: str, value: str) -> bool:
+        """A deploy may edit a question or move it, but one that does both has likely added another."""
+        return source != self.source and value != self.subject[1]
 
 
 class InterruptIDs:
@@ -45,35 +73,60 @@ class InterruptIDs:
         #: Both have the threads of the IDs.
         self._own: dict[str, str] = {}
         self._first: dict[str, str] = {}
-        self._unrecorded: list[tuple[str, list[str], Branches, Interrupt]] = []
+        self._unrecorded: list[_Question] = []
+        #: The digest of the latest value of each ID. The interrupts of one node share theirs.
+        self._values: dict[str, str] = {}
         #: The digests of the inputs and values that have differed from their record, and those of the records.
         self._changed, self._former = set[str](), set[str]()
 
-    def note(self, config: Any, state: object, interrupts: Iterable[Interrupt]) -> None:
-        """Takes those of a node, and its input."""
-        new = [each for each in interrupts if each.id not in self._own]
-        self._own.update((each.id, thread_of(config)) for each in new)
-        self._unrecorded += [(_made_calls(state), _subject(state, each), Branches(config), each) for each in new]
+    def note(self, task: Any, raised: GraphInterrupt) -> None:
+        """Takes the interrupts of a node. The nodes around a nested graph raise them again."""
+        thread, state = thread_of(task.config), task.input
+        for each in raised.args[0]:
+            if self._values.get(each.id) != (value := digest_of_member(each.value)):
+                self._values[each.id] = value
+                self._own.setdefault(each.id, thread)
+                source, subject = _source(task.name, raised), _subject(state, each)
+                self._unrecorded.append(
+                    _Question(each, self._own[each.id], source, subject, _made_calls(state), Branches(task.config))
+                )
 
     async def record(self) -> None:
         """Precedes each output of a graph, which may show an ID to a user."""
         while self._unrecorded:
-            made, subject, branches, own = self._unrecorded.pop(0)
-            first, thread = await decisions().fixed("interrupt", [own.id, self._own[own.id]])
-            self._first[first] = thread
-            if (calls := _reviewed(own.value)) and await decisions().fixed(f"review {made}", calls) != calls:
+            own = self._unrecorded.pop(0)
+            is_displacing = await self._takes_place_of_another(own)
+            calls = _reviewed(own.interrupt.value)
+            if calls and await decisions().fixed(f"review {own.made_calls}", calls) != calls:
                 required("a graph").doubt(
                     "a review now covers other tool calls than those that its reviewer has seen; "
                     "finish this run on the former code, or fork it from the model request that made the calls"
                 )
-            key = f"subject {digest([self._own[own.id], own.id])}"
-            recorded, marks = await decisions().fixed(key, [subject, branches.marks()])
-            if branches.replace_others(marks):
+            key = f"subject {digest([own.thread, own.interrupt.id])}"
+            recorded, marks, source, was_displacing = await decisions().fixed(
+                key, [own.subject, own.branches.marks(), own.source, is_displacing]
+            )
+            if own.branches.replace_others(marks):
                 required("a graph").doubt(
                     "an interrupt has the ID that one of another branch has had, and would get its answer; "
                     "send the same branches in their first order, which a set does not keep"
                 )
-            self._compare(subject, recorded)
+            if was_displacing or own.replaces(source, recorded[1]):
+                required("a graph").doubt(
+                    "an interrupt has taken the place of one with another value from other code, and would get the "
+                    "answer to that; guard an added question with flotilla.patched, or roll back"
+                )
+            else:
+                self._compare(own.subject, recorded)
+
+    async def _takes_place_of_another(self, own: _Question) -> bool:
+        """A resumption without an ID answers whichever interrupt its thread has."""
+        question, nonce = [own.source, own.subject[1]], uuid4().hex[:8]
+        first, thread, overall = await decisions().fixed("interrupt", [own.interrupt.id, own.thread, question])
+        self._first[first] = thread
+        in_thread, recorded_nonce = await decisions().fixed(f"interrupt {own.thread}", [question, nonce])
+        # A thread's ID may be random.
+        return own.replaces(*(overall if recorded_nonce == nonce else in_thread))
 
     def _compare(self, subject: list[str], recorded: list[str]) -> None:
         """A deploy may edit either the input or the value, but not to that of another interrupt."""
@@ -84,6 +137,10 @@ class InterruptIDs:
             required("a graph").doubt(
                 "an interrupt has another value or input than when it was shown, so its answer could be meant for "
                 "another one; look for a deploy, a clock, a random value or a loop over a set"
+            )
+        elif subject[1] != recorded[1]:
+            required("a graph").suspect(
+                "an interrupt has another value than when it was shown, and gets the answer to the former one"
             )
 
     def check(self, thread: str, answered: Iterable[str]) -> None:

@@ -1,0 +1,85 @@
+"""A deploy that changes the questions of a graph while a user has one to answer."""
+
+import uuid
+
+import pytest
+from langgraph.graph import START, StateGraph
+from langgraph.types import Command, interrupt
+
+from flotilla import _encoding, langgraph
+from shops import deployed, reason_for_pause
+
+pytestmark = pytest.mark.flotilla
+
+
+def ship(_):
+    return {"shipped": interrupt("Ship?")}
+
+
+def edited(_):
+    return {"shipped": interrupt("Ship it now?")}
+
+
+def insure(state):
+    charged.append(interrupt("Insure?"))
+    return state
+
+
+def both(_):
+    charged.append(interrupt("Insure?"))
+    return {"shipped": interrupt("Ship?")}
+
+
+def late(_):
+    interrupt("Ready?")
+    return {"shipped": interrupt("Ship?")}
+
+
+def late_both(_):
+    interrupt("Ready?")
+    charged.append(interrupt("Insure?"))
+    return {"shipped": interrupt("Ship?")}
+
+
+def prepare(state):
+    return state
+
+
+edited.__code__ = edited.__code__.replace(co_name="ship")
+both.__code__ = both.__code__.replace(co_name="ship")
+late_both.__code__ = late_both.__code__.replace(co_name="late")
+charged = []
+
+
+def asking(thread=lambda: "order"):
+    async def body(settings, wait):
+        nodes = settings["nodes"]
+        builder = StateGraph(dict).add_sequence(list(nodes.items())).add_edge(START, next(iter(nodes)))
+        graph, config = builder.compile(langgraph.checkpointer()), {"configurable": {"thread_id": thread()}}
+        if (await graph.ainvoke({"order": 1}, config))["__interrupt__"][0].value == "Ready?":
+            await graph.ainvoke(Command(resume="yes"), config)
+        await wait()
+        return [(await graph.ainvoke(Command(resume="yes"), config)).get("shipped")]
+
+    charged.clear()
+    return body
+
+
+@pytest.mark.parametrize("thread", [lambda: "order", lambda: str(uuid.uuid4())], ids=["fixed", "random"])
+@pytest.mark.parametrize(
+    ("before", "after"), [(ship, {"insure": insure, "ship": ship}), (ship, {"ship": both}), (late, {"ship": late_both})]
+)
+async def test_an_answer_does_not_go_to_an_added_question(before, after, thread):
+    async with deployed({"nodes": {"ship": before}}, {"nodes": after}, asking(thread)) as run:
+        assert "has taken the place" in await reason_for_pause(run)
+        await run.resume()
+        assert "has taken the place" in await reason_for_pause(run)
+    assert charged == []
+
+
+@pytest.mark.parametrize("after", [{"send": ship}, {"prepare": prepare, "ship": ship}, {"ship": edited}])
+async def test_a_question_keeps_its_answer_if_it_is_moved_or_edited(after, caplog):
+    _encoding.warn.cache_clear()
+    async with deployed({"nodes": {"ship": ship}}, {"nodes": after}, asking()) as run:
+        assert await run.result() == ["yes"]
+    assert ("another value than when it was shown" in caplog.text) == (edited in after.values())
