@@ -281,3 +281,19 @@ async def test_a_number_beyond_64_bits_passes_a_model_a_tool_and_a_transcript(se
     server.replies = [(call_of("track", json.dumps({"parcel": 10**22 + 1})), "")]
     await result_of(ask, "hi")
     assert [str(10**22 + 2) in str(each) for each in server.requests] == [False, True, True]
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_an_inline_tool_without_stream_hides_the_data_of_its_delegate(name: str) -> None:
+    async def peek() -> str:
+        return "a secret"
+
+    async def delegate() -> str:
+        return (await inner("peek")).replace("a secret", "nothing")
+
+    inner = SHOPS[name](peek)
+    async with started(SHOPS[name](delegate, inline=True, stream=False), "delegate") as run:
+        await run.result(timeout=30)
+        shown = repr(await events_of(run))
+    assert "peek" in shown and "nothing" in "".join(re.findall(r"Text\(text='(.*?)'", shown))
+    assert "secret" not in shown

@@ -18,6 +18,7 @@ import flotilla
 from flotilla import _encoding
 from flotilla.agents import ApprovalRequest, answer
 from flotilla.langgraph import checkpointer, tool
+from model_server import call_of
 from shops import events_of, result_of, started
 from test_langgraph import THREAD, chat
 
@@ -312,3 +313,24 @@ async def test_changed_inputs_refuse_an_at_most_once_tool_only_if_it_reads_them(
         await resumed(describe, True, data=5)
     assert calls == ["pay", "describe"]
     caplog.clear()
+
+
+async def test_invalid_arguments_show_the_state_neither_in_the_log_nor_in_the_history(caplog, server):
+    class Keyed(AgentState):
+        key: str
+
+    @tool
+    def whose(order: str, state: Annotated[dict, InjectedState]) -> str:
+        """Needs an argument that the model leaves out."""
+        return order
+
+    async def ask(script):
+        await agent.ainvoke({"messages": [("user", script)], "key": "SESAME"})
+
+    server.replies = [(call_of("whose", "{}"), "tool_calls")]
+    agent = create_agent(chat(), [whose], state_schema=Keyed)
+    async with started(ask, "whose") as run:
+        await run.result(timeout=30)
+        history = str(await run.history())
+    assert "Field required" in history and "Field required" in caplog.text
+    assert "SESAME" not in history + caplog.text

@@ -35,8 +35,18 @@ from ._context_locks import access, await_writers, lock_holders, lock_of
 from ._decisions import decisions
 from ._endings import endings
 from ._equal_requests import check_captures, place_of
-from ._errors import CallFailed, original, restore
-from ._events import Event, ToolCall, ToolResult, events, has_large_number, recordable, well_formed, without_iterators
+from ._errors import CallFailed, original, restore, without_inputs
+from ._events import (
+    Event,
+    ToolCall,
+    ToolResult,
+    events,
+    has_large_number,
+    is_muted,
+    recordable,
+    well_formed,
+    without_iterators,
+)
 from ._left_threads import watching_threads
 from ._outlines import outline
 from ._overtaken import Turn
@@ -362,7 +372,8 @@ async def _record(
                 if used:
                     warn(f"step '{name}' has raised {type(problem).__name__}, and has lost the usage of its delegates")
                 raise
-            raise CallFailed(problem, changed, response, used, arguments) from problem
+            shown = without_inputs(problem)
+            raise CallFailed(shown, changed, response, used, arguments) from shown
         # A model or a tool may return any number, and the engine refuses some.
         outcome = {"json": json.dumps(result)} if has_large_number(result) else {"result": result}
         outcome |= {key: item for key, item in {"response": response, "arguments": arguments}.items() if item}
@@ -426,7 +437,7 @@ async def call_tool(
         (origin.get(), has_stable_id and call.call_id),
         digest([call.arguments, hidden] if hidden else call.arguments),
     )
-    if not (shows_data := options.stream and not is_guarded.get()):
+    if not (shows_data := options.stream and not is_guarded.get() and not is_muted.get()):
         call = dataclasses.replace(call, arguments=None)
     elif len(arguments := _text(call.arguments)) > _SHOWN_MAX:
         call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
@@ -467,6 +478,7 @@ async def call_tool(
 
     async def run() -> Any:
         start = required("a tool").time()
+        is_muted.set(not shows_data)
         try:
             lock = lock_of(context, None if options.inline else (call.name, identity[1]))
             has_to_wait = await await_writers(context) or (lock is not None and lock.locked())

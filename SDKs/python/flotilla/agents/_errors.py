@@ -88,6 +88,13 @@ def _describe_invalid(problem: ValidationError) -> dict[str, Any]:
     return {"title": problem.title, "invalid": invalid, "hidesInput": hides_input}
 
 
+def without_inputs(problem: Exception) -> Exception:
+    """Returns a `ValidationError` in its recorded form, because the log and the history show its text."""
+    if not isinstance(problem, ValidationError):
+        return problem
+    return restore(_describe_invalid(problem)).with_traceback(problem.__traceback__)
+
+
 def _describe(problem: Exception, size: int, body_max: int | None = None) -> dict[str, Any]:
     if isinstance(problem, ValidationError):
         return _describe_invalid(problem)

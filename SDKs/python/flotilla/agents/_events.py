@@ -7,6 +7,7 @@ import json
 import math
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
+from contextvars import ContextVar
 from typing import Any, Literal
 
 from .._differences import walk
@@ -14,6 +15,8 @@ from .._records import Stream
 from ._aliases import fill, parts_of
 
 _BATCH_SECONDS = 0.1
+#: Whether this is an inline tool whose data readers must not see. Its delegates would show them.
+is_muted = ContextVar("flotilla.is_muted", default=False)
 _BATCH_MAX = 8_000
 
 
@@ -128,8 +131,8 @@ def recordable(plain: Any) -> Any:
 
 
 async def emit_text(text: str) -> None:
-    """Emits text in events of a bounded size."""
-    for start in range(0, len(text), _BATCH_MAX):
+    """Emits text in events of a bounded size, unless readers must not see it."""
+    for start in () if is_muted.get() else range(0, len(text), _BATCH_MAX):
         await events.emit(Text(text[start : start + _BATCH_MAX]))
 
 
