@@ -34,8 +34,8 @@ import Testing
     @Test("a retry after the fix of a branch's own error redoes the sibling that it cancelled")
     func ownError() async throws {
         struct Bug: Error {}
-        let version = { (hasBug: Bool) in
-            Semantics.workflow { [world] context in
+        let version = { @Sendable [world] (hasBug: Bool) in
+            Semantics.workflow { context in
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     group.addTask { try await world.step("ship", context, seconds: 9) }
                     group.addTask {
