@@ -152,6 +152,7 @@ def test_a_failed_step_is_forked_and_retried(node: BlockingNode, page: Browser) 
     page.click("Retry", ".row button")
     confirm(page, "Retry")
     page.sees('"paid"', ".row")
+    page.sees("Attempt 1 of retry 1", ".attempts")
     assert not page.texts(".row [data-status=failed]")
 
 

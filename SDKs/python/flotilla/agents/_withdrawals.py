@@ -53,10 +53,10 @@ async def announcing_withdrawal(request: ApprovalRequest) -> AsyncIterator[None]
             await condition.reply()
             if is_withdrawn:
                 withdrawal = ApprovalAnswer(request.id, False, "The request was withdrawn.")
-                await emit_in_step(f"withdrawal:{request.id}:{retries}", withdrawal)
+                await emit_in_step(f"approval_withdrawal:{request.id}:{retries}", withdrawal)
             if has_ended:
                 return
-            await emit_in_step(f"request:{request.id}:{retries}", request)
+            await emit_in_step(f"approval_request:{request.id}:{retries}", request)
 
     watcher = execution.create_task(shield(watch()))
     watcher.add_done_callback(lambda _: watcher.cancelled() or watcher.exception())

@@ -52,7 +52,7 @@ const control = (run, verb, says) => offer({
   title: `${capital(verb)} ${run.id}`,
   says,
   fields: ["resume", "retry"].includes(verb) ? [] : [{ name: "reason", label: "Reason", hint: "It is shown with the run." }],
-  verb: capital(verb),
+  verb: verb === "cancel" ? "Cancel the run" : capital(verb),
   async run({ reason }) {
     const body = reason ? object({ reason: JSON.stringify(reason) }) : undefined;
     await current(run);

@@ -62,8 +62,15 @@ function attempts(row, failure, kept) {
   }
   const missing = (row.attempts ?? 1) - (failure ? 0 : 1) - errors.length;
   if (!errors.length && missing <= 0) return null;
+  // An operator's retry starts the count again.
+  let [latest, retries] = [0, 0];
+  const title = (number) => {
+    if (number <= latest) retries++;
+    latest = number;
+    return `Attempt ${number}${retries ? ` of retry ${retries}` : ""}`;
+  };
   const line = (number, what, nanoseconds) =>
-    [number && h("b", null, `Attempt ${number}`), what, nanoseconds > 0 && h("span.quiet.short", null, duration(nanoseconds / 1e6))];
+    [number && h("b", null, title(number)), what, nanoseconds > 0 && h("span.quiet.short", null, duration(nanoseconds / 1e6))];
   return h("ol.attempts", { "data-key": "attempts" },
     errors.map((error, index) => h("li", null,
       h("p", null, line(error.attempt, h("span.error", null, error.type ? failureText(error) : text(error)), error.durationNanoseconds)),
