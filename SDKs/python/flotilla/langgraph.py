@@ -32,17 +32,14 @@ from .agents import (
     _langgraph_tools,
     text_writer,
 )
-from .agents._calls import (
-    Options,
-    refuse,
-    request_model,
-)
+from .agents._calls import Options, refuse
 from .agents._connections import guard_connections
 from .agents._langgraph_caches import DeferredCache, with_deferred_cache
 from .agents._langgraph_nodes import once
 from .agents._langgraph_sends import Branches
 from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_answers, prepared
 from .agents._langgraph_tools import detach, durable_tool, extended
+from .agents._model_requests import request_model
 from .agents._outputs import parsed
 from .agents._overrides import overrides_only_plain
 from .agents._replay import digest

@@ -34,17 +34,12 @@ from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, _openai_handoffs, _openai_tools, text_writer
 from .agents._agent_runs import agent_run
 from .agents._approvals import approve
-from .agents._calls import (
-    Options,
-    check_no_options,
-    refuse,
-    refuse_in_step,
-    request_model,
-)
+from .agents._calls import Options, check_no_options, refuse, refuse_in_step
 from .agents._connections import guard_connections
 from .agents._decisions import needs_same_approvals
 from .agents._endings import endings
 from .agents._errors import CallFailed
+from .agents._model_requests import request_model
 from .agents._openai_mcp import DURABLE, mcp_server
 from .agents._openai_sessions import DurableSession
 from .agents._openai_tools import USAGE, Invoker

@@ -1,11 +1,10 @@
-"""Runs a model request or a tool call as a step."""
+"""Runs a function of an agent as a step, above all a tool."""
 
 import asyncio
 import contextlib
 import dataclasses
 import json
-import secrets
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any, NoReturn, Protocol
 
@@ -27,14 +26,13 @@ from ..errors import (
     Unencodable,
     WrongState,
 )
-from ._agent_runs import UNRECORDED, enclosing_origin, interrupted, noting, origin, proceed, run_tool, unrepeated
+from ._agent_runs import UNRECORDED, interrupted, noting, origin, proceed, run_tool, unrepeated
 from ._approvals import withdrawable
 from ._captures import watching_captures
 from ._context import Changes, lost
 from ._context_locks import access, await_writers, lock_holders, lock_of
 from ._decisions import decisions
-from ._endings import endings
-from ._equal_requests import check_captures, place_of
+from ._equal_requests import check_captures
 from ._errors import CallFailed, original, restore, without_inputs
 from ._events import (
     Event,
@@ -52,7 +50,6 @@ from ._outlines import outline
 from ._overtaken import Turn
 from ._replay import digest, retried_failures, settled
 from ._retries import retry_after
-from ._subjects import check_subject, subject_of
 from ._tool_threads import thread_slot
 from ._withdrawals import emit_in_step
 
@@ -61,7 +58,6 @@ Body = Callable[[], Awaitable[Any]]
 Show = Callable[[Any], tuple[object, bool] | None]
 
 _SHOWN_MAX = 2_000
-_RECANCEL_SECONDS = 0.5
 #: Those of the delegates in a tool's step, which their framework may turn into text.
 _refusals: ContextVar[list[FlotillaError]] = ContextVar("flotilla.refusals")
 #: Whether a guardrail will check the running tool's result, which it sees only after the step.
@@ -76,16 +72,6 @@ class Usage(Protocol):
 
     def add(self, recorded: Any) -> None:
         """Adds that to the run's usage."""
-
-
-class Branches(Protocol):
-    """Those of the fan-outs around a request."""
-
-    def marks(self) -> object:
-        """Returns the JSON that identifies them."""
-
-    def replace_others(self, recorded: Any) -> bool:
-        """Whether that belongs to other ones."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -226,91 +212,6 @@ async def record(
     """
     with noting():
         return await _record(name, body, options, identity, Changes(context), response)
-
-
-async def _interruptibly(body: Body) -> Any:
-    """Repeats a cancellation. Clients wait for chunks with `wait_for`, which can swallow one before Python 3.12."""
-    task = asyncio.ensure_future(body())
-    task.add_done_callback(lambda _: task.cancelled() or task.exception())
-    try:
-        await asyncio.wait([task])
-    finally:
-        while task.cancel():
-            await asyncio.wait([task], timeout=_RECANCEL_SECONDS)
-    return task.result()
-
-
-def _named(asker: str) -> str:
-    return f"'{asker}'" if asker else "code outside a named agent or node"
-
-
-def _check_by_order(asker: str, recorded: dict[str, Any], branches: Branches | None) -> None:
-    """Follows a request with other messages than its record."""
-    if branches and branches.replace_others(recorded.get("branches", [])):
-        required("an agent").doubt(
-            f"a model request of {_named(asker)} has other messages, and would get the answer of another branch of "
-            "its fan-out; send the branches in their first order, or restore the messages"
-        )
-    warn(
-        f"a model request of {_named(asker)} has other messages than its record, and matches by order; that suits an "
-        "edited prompt, but repeats and skips work if a loop has another order; strict mode would pause the run"
-    )
-
-
-async def request_model(
-    body: Body,
-    options: Options,
-    asker: str,
-    identity: object,
-    answered: Collection[object],
-    calls_in: Callable[[Any], list[ToolCall]],
-    prompt: object,
-    context: object,
-    settings: dict[str, bytes] | None = None,
-    branches: Branches | None = None,
-) -> Any:
-    """Records a model request of an agent or a node, unless that has to end.
-
-    The request holds the results of the `answered` call IDs. `prompt` has what a deploy may edit, such as the model.
-    Only a graph's requests have `branches`.
-    """
-
-    async def request() -> Any:
-        # The ID keeps apart the decisions about equal calls, such as those of a request that a fork repeats.
-        return {
-            "response": await _interruptibly(body),
-            "id": secrets.token_hex(4),
-            "asker": asker,
-            "place": [own, place],
-        } | {name: item for name, item in {"branches": marks, "subject": subject}.items() if item}
-
-    proceed()
-    marks = branches and branches.marks()
-    calls = await decisions().move_on(answered)
-    await endings().before_request(asker, answers_calls=bool(calls))
-    own = digest([asker, identity, calls, enclosing_origin()])
-    subject = {} if calls else subject_of(context, settings)
-    # The keys of answered calls are unique.
-    place = 0 if calls else await place_of(asker, own, prompt, context, settings)
-    proceed()
-    recorded = await record("model", request, options, (own, place), response="".join(calls[:1]))
-    if recorded["place"][0] == own and recorded["place"][1] != place:
-        await required("an agent").pause_and_wait(
-            f"a model request of {_named(asker)} would get the answer to another one with the same messages, "
-            "so the run can continue only in a fork from an earlier step"
-        )
-    # Outside strict mode, a request with other messages takes the record at its position.
-    if recorded["asker"] != asker:
-        required("an agent").doubt(
-            f"a model request of {_named(asker)} would get an answer that was recorded for "
-            f"{_named(recorded['asker'])}, which is right only if that agent or node was renamed"
-        )
-    check_subject(asker or "a model", subject, recorded.get("subject", {}))
-    if recorded["place"][0] != own:
-        _check_by_order(asker, recorded, branches)
-    expected = decisions().expect(calls_in(recorded["response"]), recorded["id"])
-    endings().after_response(recorded["id"], asker, expected, is_in_loop=branches is None)
-    return recorded["response"]
 
 
 def _check_other_arguments(tool: str, options: Options) -> None:

@@ -6,8 +6,8 @@ import copy
 import json
 import math
 from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import dataclass, field
 from contextvars import ContextVar
+from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from .._differences import walk
