@@ -7,7 +7,7 @@ import pytest
 
 import flotilla
 from flotilla.testing import replay
-from support import echo, node_with, until
+from support import echo, node_with, until, until_paused
 
 pytestmark = pytest.mark.flotilla
 
@@ -128,3 +128,44 @@ async def test_a_retry_after_a_bug_redoes_the_steps_that_it_has_cancelled(fan_ou
         await asyncio.wait_for(run.result(), 20)
         await replay([order], await run.history())
     assert sorted(shipped) == sorted(started[before:]) == [1, 2]
+
+
+@pytest.mark.parametrize("is_deliberate", [False, True])
+async def test_a_retry_after_a_bug_keeps_the_cancellation_of_an_at_most_once_step(is_deliberate):
+    started, has_bug = [], True
+
+    @flotilla.step
+    async def load() -> None:
+        async def have_others_started():
+            return len(started) >= 2
+
+        await until(have_others_started)
+
+    @flotilla.step
+    async def wait(name: str) -> None:
+        started.append(name)
+        if has_bug:
+            await asyncio.Event().wait()
+
+    @flotilla.workflow
+    async def order() -> None:
+        async with asyncio.TaskGroup() as group:
+            charge = group.create_task(wait.options(name="charge", at_most_once=True)("charge"))
+            group.create_task(wait("ship"))
+            await load()
+            if is_deliberate:
+                charge.cancel()
+                await asyncio.wait([charge])
+            if has_bug:
+                raise KeyError("prise")
+
+    async with node_with(order) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(order)).result()
+        has_bug = False
+        await run.retry()
+        if is_deliberate:
+            await run.result()
+        else:
+            assert "charge#0 was cancelled with its branch" in await until_paused(run)
+    assert started.count("charge") == 1

@@ -337,11 +337,14 @@ extension RunExecution {
     /// Pauses the run if a step was cancelled with its branch, and this code has not cancelled that branch.
     func checkCancelled(_ failed: StepAttempts, of step: StepKey) throws {
         guard failed.failure == .cancelledStep || failed.failure == .interruptedStep, !Task.isCancelled,
-            recorded.attempts[step]?.nextAt == nil, recorded.attempts[step]?.failedAt ?? .min > recorded.replayBaseline,
-            followsRelease4
+            let attempts = recorded.attempts[step], attempts.nextAt == nil, followsRelease4
         else { return }
+        // A retry after an error of the function's own keeps the cancellation of an at-most-once step.
+        let isKept = failed.failure == .interruptedStep && recorded.checkedUntil > .min
+        guard isKept || attempts.failedAt > recorded.replayBaseline else { return }
         throw pause(
             "the recorded step \(step) was cancelled with its branch, and this code does not cancel that branch",
+            remedy: "roll back, or fork the run from that step to run it again",
             accepting: "gives the call that cancellation")
     }
 

@@ -136,7 +136,8 @@ struct FailureTrail {
             plan.add(call.redo)
             timers.formUnion(call.redo.timers)
         }
-        return plan
+        // The code may have cancelled some of these on purpose. It cancels a plain step again before that starts.
+        return cause == nil ? RetryPlan(steps: plan.steps, timers: plan.timers) : plan
     }
 
     private mutating func add(_ entry: Entry) {
