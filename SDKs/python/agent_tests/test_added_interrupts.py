@@ -1,13 +1,15 @@
 """A deploy that changes the questions of a graph while a user has one to answer."""
 
+import asyncio
 import uuid
 
 import pytest
 from langgraph.graph import START, StateGraph
 from langgraph.types import Command, interrupt
 
+import flotilla
 from flotilla import _encoding, langgraph
-from shops import deployed, reason_for_pause
+from shops import deploy, deployed, echo, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -41,6 +43,19 @@ def late_both(_):
     return {"shipped": interrupt("Ship?")}
 
 
+def ask(question):
+    return interrupt(question)
+
+
+def helped(_):
+    return {"shipped": ask("Ship?")}
+
+
+def helped_both(_):
+    charged.append(ask("Insure?"))
+    return {"shipped": ask("Ship?")}
+
+
 def prepare(state):
     return state
 
@@ -48,6 +63,7 @@ def prepare(state):
 edited.__code__ = edited.__code__.replace(co_name="ship")
 both.__code__ = both.__code__.replace(co_name="ship")
 late_both.__code__ = late_both.__code__.replace(co_name="late")
+helped_both.__code__ = helped_both.__code__.replace(co_name="helped")
 charged = []
 
 
@@ -67,7 +83,13 @@ def asking(thread=lambda: "order"):
 
 @pytest.mark.parametrize("thread", [lambda: "order", lambda: str(uuid.uuid4())], ids=["fixed", "random"])
 @pytest.mark.parametrize(
-    ("before", "after"), [(ship, {"insure": insure, "ship": ship}), (ship, {"ship": both}), (late, {"ship": late_both})]
+    ("before", "after"),
+    [
+        (ship, {"insure": insure, "ship": ship}),
+        (ship, {"ship": both}),
+        (late, {"ship": late_both}),
+        (helped, {"ship": helped_both}),
+    ],
 )
 async def test_an_answer_does_not_go_to_an_added_question(before, after, thread):
     async with deployed({"nodes": {"ship": before}}, {"nodes": after}, asking(thread)) as run:
@@ -83,3 +105,33 @@ async def test_a_question_keeps_its_answer_if_it_is_moved_or_edited(after, caplo
     async with deployed({"nodes": {"ship": ship}}, {"nodes": after}, asking()) as run:
         assert await run.result() == ["yes"]
     assert ("another value than when it was shown" in caplog.text) == (edited in after.values())
+
+
+async def test_a_question_after_a_retry_may_follow_one_of_the_failures_handler():
+    async def asked(node, thread):
+        graph = StateGraph(dict).add_node(node).add_edge(START, node.__name__).compile(langgraph.checkpointer())
+        await graph.ainvoke({}, {"configurable": {"thread_id": thread}})
+        await echo(1)
+
+    @flotilla.step
+    async def pay() -> None:
+        if errors:
+            raise errors.pop()
+
+    @flotilla.workflow
+    async def flow() -> None:
+        try:
+            await pay()
+        except flotilla.StepFailed:
+            await asked(insure, "claim")
+            raise
+        await asked(ship, "order")
+        await flotilla.agents.approval("deploy")
+
+    errors = [ConnectionError()]
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(flow)).result()
+        await run.retry()
+        await deploy(run, lambda: None)
+        await run.result()

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import contextvars
+import uuid
 
 import agents
 import pytest
@@ -14,7 +15,8 @@ from pydantic_ai import ModelRetry, NativeOutput, UsageLimits
 import flotilla
 import test_openai_agents as runners
 from flotilla import langgraph, openai_agents
-from shops import deploy, deployed, echo, reason_for_pause
+from flotilla.agents import ApprovalRequest, answer
+from shops import deploy, deployed, echo, events_of, reason_for_pause
 from test_langgraph import chat
 from test_pydantic_ai import shop
 
@@ -292,3 +294,66 @@ async def test_an_earlier_retry_does_not_hide_a_changed_ending(caplog):
         await deploy(run, lambda: settings.update(ends_early=True))
         assert "its outcome may differ" in await reason_for_pause(run)
     caplog.clear()
+
+
+async def test_a_rollback_recovers_a_graph_that_a_deploy_has_failed_while_it_waited(caplog):
+    async def body(settings, wait):
+        async def clerk(_):
+            await model.ainvoke("hello")
+            if settings["is_broken"] and broken:
+                raise ValueError("broken")
+            await wait()
+
+        await graph_of(clerk).ainvoke({"messages": []}, {"configurable": None})
+        return []
+
+    model, broken = chat(), [True]
+    async with deployed({"is_broken": False}, {"is_broken": True}, body) as run:
+        await reason_for_pause(run)
+        broken.clear()
+        await run.resume()
+        with contextlib.suppress(flotilla.AlreadyCompleted):
+            await answer(run, (await events_of(run, ApprovalRequest, 1))[0].id, True)
+        await run.result()
+    caplog.clear()
+
+
+async def test_a_retry_continues_the_parallel_agents_that_one_guardrail_has_failed():
+    async def asked(steps):
+        async def check(*_):
+            for each in range(steps):
+                await echo([steps, each])
+            return guard(settings["refuses"])()
+
+        await openai_agents.run(runners.shop(output_guardrails=[agents.OutputGuardrail(check)]), f"hello {steps}")
+
+    @flotilla.workflow
+    async def flow() -> None:
+        for each in await asyncio.gather(*map(asked, [9, 0, 18]), return_exceptions=True):
+            if each is not None:
+                raise each
+
+    settings = {"refuses": True}
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(flow)).result()
+        settings["refuses"] = False
+        await run.retry()
+        await run.result()
+
+
+async def test_graphs_with_different_inputs_and_numbers_of_requests_may_have_another_order():
+    async def body(settings, wait):
+        async def clerk(state):
+            for each in range(state["order"].int):
+                await model.ainvoke(f"hello {state['order']} {each}")
+
+        graph = StateGraph(dict).add_node(clerk).add_edge(START, "clerk").compile()
+        for each in settings["orders"]:
+            await graph.ainvoke({"order": uuid.UUID(int=each)})
+        await wait()
+        return []
+
+    model = chat()
+    async with deployed({"orders": [1, 2]}, {"orders": [2, 1]}, body) as run:
+        await run.result()

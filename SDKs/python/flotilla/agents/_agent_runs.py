@@ -26,6 +26,8 @@ from ._replay import settled
 
 #: After these errors, a call may have had an effect that the history lacks.
 UNRECORDED = (OutcomeUnknown, ResultTooLarge, Unencodable, WrongState)
+#: Names the attribute of an error that has the start of the innermost run which it has ended.
+STARTED_AT = "_flotilla_agent_start"
 #: LangGraph and pydantic-ai do not raise these from an expired timeout of asyncio.
 _TIMEOUTS = ("NodeTimeoutError", "RunTimedOut")
 
@@ -116,6 +118,7 @@ class AgentRun:
 
     def __init__(self) -> None:
         self._execution, outer = required("an agent"), _current.get()
+        self.started_at = self._execution.time()
         self._execution.release_generators(_may_stream_agent)
         if outer is not None and (outer._is_over or outer._allows_cleanup()):
             outer = None
@@ -155,6 +158,7 @@ class AgentRun:
                 raise
             # The framework of an outer agent would turn refused I/O into text for its model.
             self._execution.pause_if_refused(problem)
+            vars(problem).setdefault(STARTED_AT, self.started_at)
             self._note(problem)
             self.lose(self, problem)
             await self._end(problem)

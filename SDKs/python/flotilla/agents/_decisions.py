@@ -7,6 +7,7 @@ import asyncio
 import collections
 import dataclasses
 import functools
+import math
 from collections.abc import Collection
 from contextvars import ContextVar
 from typing import Any
@@ -15,9 +16,9 @@ from .. import _failures
 from .._decoding import parse
 from .._encoding import encode
 from .._execution import required
-from ._agent_runs import AgentRun, current_agent, enclosing_origin, origin, own_place, owner
+from ._agent_runs import STARTED_AT, AgentRun, current_agent, enclosing_origin, origin, own_place, owner
 from ._events import ToolCall
-from ._replay import count, digest, local, retried_failures
+from ._replay import count, digest, is_undone, local, retried_failures
 
 _MEANINGS = {
     "ask": "a request for approval",
@@ -30,7 +31,6 @@ _MEANINGS = {
     "failed": "the agent's failure before any start",
 }
 _STARTS = ("step", "inline", "invalid")
-_MOMENT = "_flotilla_moment"
 
 #: Set for an agent that makes other steps if it asks, so that a replay cannot ask in its place.
 needs_same_approvals = ContextVar("flotilla.needs_same_approvals", default=False)
@@ -54,6 +54,19 @@ class OpenCall:
         return bool(self.decisions) and self.decisions[-1] in _STARTS
 
 
+@dataclasses.dataclass
+class Outcome:
+    """The circumstances in which an agent has ended or continued."""
+
+    time: float
+    #: How many retries the run had had.
+    retries: int
+    #: Whether a failed call has caused it. An operator's retry may redo that, and the agent then continues later.
+    is_of_call: bool
+    #: Whether a replay has first had it, as that of a faulty deploy does.
+    is_of_replay: bool
+
+
 class Decisions:
     """The decisions of one execution."""
 
@@ -64,7 +77,7 @@ class Decisions:
         # A replay would get parallel replies in one turn, and the first execution in several.
         self._lock = asyncio.Lock()
         self.latest_response = ""
-        self._latest_moment: float | None = None
+        self._latest_time, self._failure_times = -math.inf, set[float]()
         required("an agent").before_failure = self._before_failure
 
     def expect(self, calls: Collection[ToolCall], response_id: str) -> list[OpenCall]:
@@ -136,31 +149,36 @@ class Decisions:
         # A strict run pauses for a bug, and its fix must be free to start the calls.
         if _failures.bug(problem) is not None:
             return
-        # An operator's retry may redo a failed call, and the agent then continues at a later time.
-        detail = problem and [required("an agent").time(), bool(_failures.origins(problem))]
         for each in [each for each in self._open if each.owner is run]:
             each.is_orphan = True
             if not each.is_started:
-                self.note_moment(problem)
-                await self._leave(each, "ended" if problem is None else "failed", detail)
+                outcome = dataclasses.astuple(self.outcome(problem))
+                await self._leave(each, "ended" if problem is None else "failed", outcome)
 
-    def note_moment(self, problem: BaseException | None) -> None:
-        """Precedes a record of how an agent ends. If the run fails right after it, a fix may change that."""
-        self._latest_moment = required("an agent").time()
+    def outcome(self, problem: BaseException | None) -> Outcome:
+        """Precedes a record of how an agent ends or continues."""
+        execution = required("an agent")
+        self._latest_time = time = execution.time()
         if problem is not None:
-            vars(problem).setdefault(_MOMENT, self._latest_moment)
+            self._failure_times.add(time)
+        is_of_call = problem is not None and bool(_failures.origins(problem))
+        return Outcome(time, len(retried_failures()), is_of_call, execution.is_replaying)
+
+    async def is_binding(self, recorded: Outcome) -> bool:
+        """Whether the workflow may have used an outcome that this execution does not have."""
+        undone, is_later = is_undone(recorded.time, recorded.retries), required("an agent").time() > recorded.time
+        is_redone = (undone or is_later) if recorded.is_of_call else (undone and is_later)
+        return not (recorded.is_of_replay or is_redone or await self._next(f"failed:{recorded.time}", False, 0))
 
     async def _before_failure(self, problem: Exception) -> None:
+        """Marks the outcomes that have led to the run's failure, because a fix and a retry may change them."""
         execution = required("an agent")
-        moments = {vars(link).get(_MOMENT) for link in _failures.chain(problem)}
-        moments |= {self._latest_moment} & {execution.time()}
+        # Parallel agents may have failed for the same reason.
+        first = min(vars(link).get(STARTED_AT, math.inf) for link in _failures.chain(problem))
+        times = {each for each in self._failure_times if each >= first} | ({self._latest_time} & {execution.time()})
         # A failure in the middle of a history is a deploy's.
-        for each in () if execution.is_replaying else sorted(filter(None, moments)):
+        for each in () if execution.is_replaying else sorted(times):
             await self._next(f"failed:{each}", True, 0)
-
-    async def has_run_failed_at(self, moment: float) -> bool:
-        """Whether an agent's outcome at that time has led to a failure of the run, which an operator has retried."""
-        return bool(await self._next(f"failed:{moment}", False, 0))
 
     async def _leave(self, entry: OpenCall, wanted: str, detail: object = None) -> None:
         if (recorded := (await self._fix(entry, wanted, detail))[0]) != wanted:
@@ -175,8 +193,7 @@ class Decisions:
             while not recorded:
                 recorded = await self._next(key, [wanted, detail])
                 if recorded[0] == "failed" != wanted:
-                    time, is_of_call = recorded[1]
-                    if not (is_of_call and execution.time() > time) and not await self.has_run_failed_at(time):
+                    if await self.is_binding(Outcome(*recorded[1])):
                         execution.doubt(_difference(entry.call, "failed", wanted))
                     recorded = []
                 elif recorded[0] == "answered" != wanted and _may_be_redone(recorded[1]):

@@ -9,16 +9,20 @@ import dataclasses
 import functools
 import itertools
 from collections.abc import Sequence
+from datetime import date
+from decimal import Decimal
+from enum import Enum
+from uuid import UUID
 
-from .. import _failures
 from .._execution import required
 from ._agent_runs import AgentRun, current_agent, enclosing_origin, is_own_failure, owner
 from ._aliases import parts_of
-from ._decisions import OpenCall, decisions
-from ._replay import count, digest, local, retried_failures
+from ._decisions import OpenCall, Outcome, decisions
+from ._replay import count, digest, local
 from ._subjects import subject_of
 
 _MEANINGS = {"continue": "make another request", "answer": "return an answer", "failure": "fail"}
+_SCALARS = (str, int, float, Decimal, UUID, date, Enum)
 _SUMMARY_DEPTH = 4
 _SUMMARY_PARTS = 20
 
@@ -45,11 +49,13 @@ class _Start:
 
 
 def _summary(value: object, depth: int = 0) -> object:
-    """Stands for an input by its texts and numbers. A conversation counts by its last message."""
-    if isinstance(value, str | int):
+    """Stands for an input by its single values. A conversation counts by its last message."""
+    if isinstance(value, _SCALARS):
         return ascii(value)
     if (parts := parts_of(value) if depth < _SUMMARY_DEPTH else None) is None:
         return None
+    if isinstance(value, list) and all(isinstance(each, _SCALARS) for each in value):
+        return sorted(map(ascii, value))
     if isinstance(value, list | tuple):
         return _summary(value[-1], depth + 1) if value else None
     if "content" in parts:
@@ -120,16 +126,12 @@ class Endings:
 
     async def _check(self, name: str, point: str, wanted: str, problem: BaseException | None = None) -> None:
         execution = required("an agent")
-        decisions().note_moment(problem)
-        own = [wanted, execution.time(), len(retried_failures()), bool(problem and _failures.origins(problem))]
+        own = dataclasses.astuple(decisions().outcome(problem))
         while True:
-            recorded, time, retries, is_of_call = await decisions().fixed(point, own)
+            recorded, *members = await decisions().fixed(point, [wanted, *own])
             if recorded == wanted:
                 return
-            # An operator's retry may have redone a call before this point, or have followed the fix of a failure.
-            is_undone, is_later = any(each <= time for each in retried_failures()[retries:]), execution.time() > time
-            is_redone = (is_undone or is_later) if is_of_call else (is_undone and is_later)
-            if not is_redone and not await decisions().has_run_failed_at(time):
+            if await decisions().is_binding(Outcome(*members)):
                 break
         execution.doubt(
             f"a past run of '{name or 'a model'}' would {_MEANINGS[wanted]} where its history has it "

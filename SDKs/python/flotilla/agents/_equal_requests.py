@@ -17,7 +17,7 @@ from ._aliases import parts_of
 from ._captures import captured
 from ._context import encoded_members, public_members
 from ._decisions import decisions
-from ._replay import digest, local, retried_failures
+from ._replay import digest, is_undone, local, retried_failures
 from ._subjects import HINT_DIGITS, HINTS_MAX, SECRET, scalars_of, warn_of_context
 
 _OTHER = "if it is another one, as for the customer whose work is redone"
@@ -54,7 +54,7 @@ class _Call:
 
     @property
     def follows_undone_failure(self) -> bool:
-        return any(each <= self.time for each in retried_failures()[self.retries :])
+        return is_undone(self.time, self.retries)
 
     def is_delayed(self, recorded: "_Call") -> bool:
         """Whether a retry has put redone calls before this one. A deploy's added step only changes the time."""

@@ -311,7 +311,7 @@ def _as_streamed_agent_run(method: Any) -> Any:
         if not in_workflow():
             return inner
         # A resumption has no input of its own.
-        thread = str((config or {}).get("configurable", {}).get("thread_id"))
+        thread = str(((config or {}).get("configurable") or {}).get("thread_id"))
         given = thread if input is None or isinstance(input, Command) else input
         return parts(inner, graph.get_name(), given, kwargs.get("context"))
 

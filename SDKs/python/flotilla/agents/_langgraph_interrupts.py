@@ -5,21 +5,26 @@ IDs derive from step numbers, which shift if a deploy adds a node or middleware.
 
 import dataclasses
 import dis
+import functools
+import itertools
 import traceback
+import types
 from collections.abc import Iterable
 from typing import Any
 from uuid import uuid4
 
 from langchain_core.messages import AIMessage
 from langgraph.errors import GraphInterrupt
-from langgraph.types import Interrupt, interrupt
+from langgraph.types import Interrupt
 
 from .._execution import required
 from ._calls import refuse
 from ._decisions import decisions
 from ._langgraph_inputs import digest_of_member, members_of
 from ._langgraph_sends import Branches
-from ._replay import digest, local
+from ._replay import digest, is_undone, local, retried_failures
+
+_FRAMES_MAX = 4
 
 
 def _reviewed(value: object) -> str | None:
@@ -43,13 +48,15 @@ def _subject(state: object, own: Interrupt) -> list[str]:
     return [digest(members), digest_of_member(own.value)]
 
 
+@functools.lru_cache(maxsize=256)
+def _calls(caller: types.CodeType, name: str) -> int:
+    return sum(each.argval == name and "LOAD" in each.opname for each in dis.get_instructions(caller))
+
+
 def _source(node: str, raised: GraphInterrupt) -> str:
-    """Stands for the code that asks: its node, its function, and how many calls of `interrupt` that has."""
-    stack = [frame.f_code for frame, _ in traceback.walk_tb(raised.__traceback__)]
-    if stack[-1:] != [interrupt.__code__] or len(stack) < 2:
-        return digest(node)
-    calls = sum(each.argval == "interrupt" and "LOAD" in each.opname for each in dis.get_instructions(stack[-2]))
-    return digest([node, stack[-2].co_name, calls])
+    """Stands for the code that asks: its node, its innermost functions, and how often each calls the next."""
+    stack = [frame.f_code for frame, _ in traceback.walk_tb(raised.__traceback__)][-_FRAMES_MAX:]
+    return digest([node, [(each.co_name, _calls(each, callee.co_name)) for each, callee in itertools.pairwise(stack)]])
 
 
 @dataclasses.dataclass
@@ -122,11 +129,14 @@ class InterruptIDs:
     async def _takes_place_of_another(self, own: _Question) -> bool:
         """A resumption without an ID answers whichever interrupt its thread has."""
         question, nonce = [own.source, own.subject[1]], uuid4().hex[:8]
-        first, thread, overall = await decisions().fixed("interrupt", [own.interrupt.id, own.thread, question])
+        members = [own.interrupt.id, own.thread, question, required("a graph").time(), len(retried_failures())]
+        first, thread, overall, time, retries = await decisions().fixed("interrupt", members)
         self._first[first] = thread
         in_thread, recorded_nonce = await decisions().fixed(f"interrupt {own.thread}", [question, nonce])
+        if recorded_nonce != nonce:
+            return own.replaces(*in_thread)
         # A thread's ID may be random.
-        return own.replaces(*(overall if recorded_nonce == nonce else in_thread))
+        return own.replaces(*overall) and not is_undone(time, retries)
 
     def _compare(self, subject: list[str], recorded: list[str]) -> None:
         """A deploy may edit either the input or the value, but not to that of another interrupt."""

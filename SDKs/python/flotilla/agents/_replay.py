@@ -39,6 +39,11 @@ def retried_failures() -> list[float]:
     return [each / 1e9 for each in required("an agent").facts.get("retriedFailures", ())]
 
 
+def is_undone(time: float, retries: int) -> bool:
+    """Whether a retry has undone a failure before a record, which was made at that time and after so many retries."""
+    return any(each <= time for each in retried_failures()[retries:])
+
+
 async def settled() -> None:
     """Returns when all other tasks of the execution wait."""
     for _ in range(YIELDS_MAX):
