@@ -6,6 +6,7 @@ import contextlib
 import copy
 import dataclasses
 import enum
+import functools
 import random
 from collections.abc import Collection
 from typing import Any
@@ -466,3 +467,29 @@ async def test_a_function_whose_line_cannot_be_parsed_alone_does_not_pause_a_str
 
     ask = asker_of("pydantic-ai", [tool])
     assert await result_of(shop) == "Done: "
+
+
+@pytest.mark.parametrize("kind", ["closure", "builtin", "method", "partial"])
+async def test_the_log_warns_of_what_a_tool_changes_through_a_callback(kind, caplog):
+    class Collector:
+        def __init__(self, found):
+            self.found = found
+
+        def add(self, item):
+            self.found.append(item)
+
+    def report(ctx: RunContext[dict]) -> str:
+        ctx.deps["report"]("a")
+        return "done"
+
+    async def ask(script):
+        found = []
+        callbacks = {"closure": lambda item: found.append(item), "builtin": found.append}
+        callbacks |= {"method": Collector(found).add, "partial": functools.partial(list.append, found)}
+        await agent.run(script, deps={"report": callbacks[kind]})
+
+    _encoding.warn.cache_clear()
+    agent = typed.shop(tools=[report])
+    await result_of(ask, "report")
+    assert "of the callback 'report' has changed" in caplog.text
+    caplog.clear()

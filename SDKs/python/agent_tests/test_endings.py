@@ -357,3 +357,21 @@ async def test_graphs_with_different_inputs_and_numbers_of_requests_may_have_ano
     model = chat()
     async with deployed({"orders": [1, 2]}, {"orders": [2, 1]}, body) as run:
         await run.result()
+
+
+@pytest.mark.parametrize("shape", ["named", "node"])
+async def test_an_agent_does_not_take_the_answer_of_another_with_the_same_node(shape):
+    async def body(settings, wait):
+        with flotilla.allow_io():
+            graph = create_agent(model, [], name=settings["team"] if shape == "named" else None)
+        if shape == "node":
+            graph = (
+                StateGraph(MessagesState).add_node(settings["team"], graph).add_edge(START, settings["team"]).compile()
+            )
+        await graph.ainvoke({"messages": [("user", "hello")]})
+        await wait()
+        return []
+
+    model = chat()
+    async with deployed({"team": "triage"}, {"team": "billing"}, body) as run:
+        assert "'billing/model' would get an answer that was recorded for 'triage/model'" in await reason_for_pause(run)

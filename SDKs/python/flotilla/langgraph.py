@@ -35,6 +35,7 @@ from .agents import (
 from .agents._calls import Options, refuse
 from .agents._connections import guard_connections
 from .agents._langgraph_caches import DeferredCache, with_deferred_cache
+from .agents._langgraph_hooks import graph_names
 from .agents._langgraph_nodes import once
 from .agents._langgraph_sends import Branches
 from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_answers, prepared
@@ -83,6 +84,19 @@ def _content(message: Any) -> object:
 def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
     calls = recorded["messages"][0]["data"].get("tool_calls", ())
     return [ToolCall(each["id"] or "", each["name"], each["args"]) for each in calls]
+
+
+def _asker(config: Any) -> str:
+    """Names the running node by its graphs and the nodes around it. That of each `create_agent` is called `model`."""
+    path = str(config["metadata"].get("langgraph_checkpoint_ns", "")).split("|")
+    nodes = [each.partition(":")[0] for each in path if ":" in each]
+    return "/".join(dict.fromkeys([*graph_names.get(), *nodes]))
+
+
+def _schemas(tools: Any) -> dict[str, object]:
+    """Returns those of bound tools, in the form of any provider."""
+    plain = [each.get("function", each) for each in tools or () if isinstance(each, dict)]
+    return {each["name"]: each.get("parameters") or each.get("input_schema") for each in plain if "name" in each}
 
 
 def _generation(message: BaseMessage, keys: list[str] | None) -> ChatGeneration:
@@ -160,10 +174,20 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
 
         async def start(config: object) -> Any:
             answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
-            node = (own := ensure_config())["metadata"].get("langgraph_node")
+            own, schemas = ensure_config(), _schemas(kwargs.get("tools"))
             context, given = _langgraph_tools.context_of(own), _langgraph_tools.settings_of(own)
             return await request_model(
-                request, options, node or "", identity, answered, _calls_in, detail, context, given, Branches(own)
+                request,
+                options,
+                _asker(own),
+                identity,
+                answered,
+                _calls_in,
+                detail,
+                context,
+                schemas,
+                given,
+                Branches(own),
             )
 
         identity = digest([_content(each) for each in messages if getattr(each, "role", each.type) in _INPUTS])

@@ -31,7 +31,7 @@ from ._approvals import withdrawable
 from ._captures import watching_captures
 from ._context import Changes, lost
 from ._context_locks import access, await_writers, lock_holders, lock_of
-from ._decisions import decisions
+from ._decisions import decisions, loss_of, lost_argument
 from ._equal_requests import check_captures
 from ._errors import CallFailed, original, restore, without_inputs
 from ._events import (
@@ -314,6 +314,14 @@ def _text(value: object) -> str:
     return to_json(value, bytes_mode="base64", fallback=lambda each: type(each).__name__).decode()
 
 
+def _check_arguments(tool: str) -> None:
+    """In a step that began before a deploy, and runs again."""
+    if (argument := lost_argument.get()) is not None:
+        if argument.is_replaced:
+            raise WrongState(f"{loss_of(argument, tool)}; roll back and retry the run, or fork it from that request")
+        warn(f"{loss_of(argument, tool)}, and the call runs without it")
+
+
 async def call_tool(
     call: ToolCall,
     body: Body,
@@ -351,7 +359,7 @@ async def call_tool(
         if is_blocking and not options.inline and (attempt := _attempts.current.get()) is not None:
             # A cancellation then waits for the result, although a framework runs the thread.
             attempt.is_blocking = True
-        with watching_captures(call.name, closure):
+        with watching_captures(call.name, closure, None if options.inline else context):
             result = await body()
         if show and (shown := show(result)):
             text = _text(shown[0])[:_SHOWN_MAX] if shows_data else ""
@@ -361,6 +369,7 @@ async def call_tool(
         return result
 
     async def attempt() -> Any:
+        _check_arguments(call.name)
         may_write = context is not None and access.get() not in (None, "reads")
         async with thread_slot() if is_blocking else contextlib.nullcontext():
             with watching_threads(call.name) if may_write else contextlib.nullcontext():

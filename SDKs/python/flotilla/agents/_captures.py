@@ -1,6 +1,8 @@
 """Watches the variables of a tool that workflow code has declared, because no record has a step's changes to them."""
 
+import collections
 import contextlib
+import functools
 import inspect
 from collections.abc import Iterator
 from datetime import date
@@ -9,13 +11,18 @@ from enum import Enum
 from typing import Any
 
 from .._encoding import warn
-from ._context import encoded_members, public_members
+from ._context import encoded_members, is_client, public_members
 from ._outlines import outline, state_of
 
 _PLAIN = (list, tuple, dict, set, str, int, float, Decimal, date, Enum, type(None))
 
 
 def _variables(function: Any) -> dict[str, object]:
+    if isinstance(function, functools.partial):
+        given = {f"argument {name}": item for name, item in [*enumerate(function.args), *function.keywords.items()]}
+        return _variables(function.func) | given
+    if inspect.isbuiltin(function) and isinstance(function.__self__, list | dict | set | collections.deque):
+        return {"self": function.__self__}
     if inspect.ismethod(function):
         return {f"self.{name}": item for name, item in public_members(function.__self__).items()}
     values: dict[str, object] = {}
@@ -47,14 +54,26 @@ def _watched(function: object) -> dict[str, object]:
     return data
 
 
+def _callbacks(context: object) -> dict[str, object]:
+    """Returns the functions in a context by the ends of their variables' names."""
+    members = {"": context} if inspect.isroutine(context) else {} if is_client(context) else public_members(context)
+    return {
+        f" of the callback {name!r}": item
+        for name, item in members.items()
+        if inspect.isroutine(item) or isinstance(item, functools.partial)
+    }
+
+
 @contextlib.contextmanager
-def watching_captures(tool: str, function: object) -> Iterator[None]:
-    """Warns if a variable that a function captures changes. It is no error, since the workflow may have done that."""
-    before = _watched(function)
+def watching_captures(tool: str, function: object, context: object) -> Iterator[None]:
+    """Warns if a variable of a tool or of a callback in its context changes. The workflow may have done that."""
+    functions = {"": function} | _callbacks(context)
+    before = {owner: _watched(each) for owner, each in functions.items()}
     yield
-    for name, data in _watched(function).items():
-        if before.get(name, data) != data:
-            warn(
-                f"variable '{name}' has changed while tool '{tool}' ran, and a replay lacks what a tool changes; "
-                "keep it in the agent's context, or give the tool inline=True"
-            )
+    for owner, each in functions.items():
+        for name, data in _watched(each).items():
+            if before[owner].get(name, data) != data:
+                warn(
+                    f"variable '{name}'{owner} has changed while tool '{tool}' ran, and a replay lacks what a tool "
+                    "changes; keep it in the agent's context, or give the tool inline=True"
+                )

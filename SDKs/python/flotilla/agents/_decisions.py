@@ -18,6 +18,7 @@ from .._encoding import encode
 from .._execution import required
 from ._agent_runs import STARTED_AT, AgentRun, current_agent, enclosing_origin, origin, own_place, owner
 from ._events import ToolCall
+from ._lost_members import Unknown
 from ._replay import count, digest, is_undone, local, retried_failures
 
 _MEANINGS = {
@@ -34,6 +35,8 @@ _STARTS = ("step", "inline", "invalid")
 
 #: Set for an agent that makes other steps if it asks, so that a replay cannot ask in its place.
 needs_same_approvals = ContextVar("flotilla.needs_same_approvals", default=False)
+#: That of the starting call, unless an operator has had to accept it.
+lost_argument: ContextVar[Unknown | None] = ContextVar("flotilla.lost_argument", default=None)
 
 
 @dataclasses.dataclass(eq=False)
@@ -48,6 +51,8 @@ class OpenCall:
     has_siblings: bool = False
     has_failed: bool = False
     is_answered: bool = False
+    #: An argument that its tool had when the model made the call, and has lost since.
+    lost: Unknown | None = None
 
     @property
     def is_started(self) -> bool:
@@ -113,7 +118,11 @@ class Decisions:
         elif recorded[0] != wanted and not (may_differ and recorded[0] == "ask"):
             remedy = "roll back and resume the run, or fork it from the model request that made the call"
             await required("a tool").pause_and_wait(f"{_difference(call, recorded[0], wanted)}; {remedy}")
-        return recorded
+        # A step that had started before the loss has its result, unless it was interrupted or is redone.
+        lost_argument.set(None if recorded[2] else entry.lost)
+        if entry.lost and (recorded[0] == "inline" or (recorded[0] == "step" and recorded[2])):
+            required("a tool").doubt(f"{loss_of(entry.lost, call.name)}, so the call would run without it")
+        return recorded[:2]
 
     def expects(self, call: ToolCall) -> bool:
         """Whether a model has made a call."""
@@ -191,7 +200,7 @@ class Decisions:
         async with self._lock:
             recorded: list[Any] = self._granted[key].pop(0) if wanted != "ask" and self._granted.get(key) else []
             while not recorded:
-                recorded = await self._next(key, [wanted, detail])
+                recorded = await self._next(key, [wanted, detail, entry.lost is not None])
                 if recorded[0] == "failed" != wanted:
                     if await self.is_binding(Outcome(*recorded[1])):
                         execution.doubt(_difference(entry.call, "failed", wanted))
@@ -213,6 +222,11 @@ class Decisions:
         use = count(f"call:{key}") if use is None else use
         # A fork drops the records with this prefix that follow its step.
         return parse(await required("an agent")._fix_defaults(f"call:{key}", use, encode(own)))
+
+
+def loss_of(argument: Unknown, tool: str) -> str:
+    """Describes an argument that a deploy has renamed or removed."""
+    return f"tool '{tool}' no longer takes the argument {argument.path!r} of a call that a model has made"
 
 
 def _may_be_redone(failed_at: float | None) -> bool:

@@ -59,6 +59,9 @@ from ._replay import stable_id
 
 #: The key in the metadata of wrapped models and tools.
 DURABLE = "flotilla_durable"
+_UNNAMED = "LangGraph"
+#: Those of the graphs around the running code.
+graph_names: ContextVar[tuple[str, ...]] = ContextVar("flotilla.graph_names", default=())
 
 
 class _Guard(BaseCallbackHandler):
@@ -287,7 +290,7 @@ async def _back_off(seconds: float) -> None:
 
 def _as_streamed_agent_run(method: Any) -> Any:
     async def parts(inner: Any, name: str, input: object, context: object) -> AsyncIterator[Any]:
-        before, caller = outer_nodes.get(), node_of(ensure_config())
+        before, caller, names = outer_nodes.get(), node_of(ensure_config()), graph_names.get()
         async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
             with run.entered():
                 endings().begin(name, input, context, is_graph=True)
@@ -295,12 +298,14 @@ def _as_streamed_agent_run(method: Any) -> Any:
                 # A generator shares its reader's context, and the reader's own calls are no part of the run.
                 with run.entered():
                     outer_nodes.set((*before, caller) if run_of(caller) else before)
+                    graph_names.set(names if name == _UNNAMED else (*names, name))
                     try:
                         part = await anext(inner)
                     except StopAsyncIteration:
                         break
                     finally:
                         outer_nodes.set(before)
+                        graph_names.set(names)
                 await interrupt_ids().record()
                 yield part
             await interrupt_ids().record()

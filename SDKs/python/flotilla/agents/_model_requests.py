@@ -2,7 +2,7 @@
 
 import asyncio
 import secrets
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Protocol
 
 from .._encoding import warn
@@ -12,7 +12,8 @@ from ._calls import Body, Options, record
 from ._decisions import decisions
 from ._endings import endings
 from ._equal_requests import place_of
-from ._events import ToolCall
+from ._events import ToolCall, well_formed
+from ._lost_members import Unknown, unknown_arguments
 from ._replay import digest
 from ._subjects import check_subject, subject_of
 
@@ -67,23 +68,29 @@ async def request_model(
     calls_in: Callable[[Any], list[ToolCall]],
     prompt: object,
     context: object,
+    schemas: Mapping[str, object],
     settings: dict[str, bytes] | None = None,
     branches: Branches | None = None,
 ) -> Any:
     """Records a model request of an agent or a node, unless that has to end.
 
     The request holds the results of the `answered` call IDs. `prompt` has what a deploy may edit, such as the model.
-    Only a graph's requests have `branches`.
+    `schemas` has those of the offered tools by their names. Only a graph's requests have `branches`.
     """
 
+    def unknown_in(response: Any) -> list[list[Unknown]]:
+        return [unknown_arguments(call.arguments, schemas.get(call.name)) for call in calls_in(response)]
+
     async def request() -> Any:
+        response = well_formed(await _interruptibly(body))
+        unknown = sorted({each.path for found in unknown_in(response) for each in found})
         # The ID keeps apart the decisions about equal calls, such as those of a request that a fork repeats.
         return {
-            "response": await _interruptibly(body),
+            "response": response,
             "id": secrets.token_hex(4),
             "asker": asker,
             "place": [own, place],
-        } | {name: item for name, item in {"branches": marks, "subject": subject}.items() if item}
+        } | {name: item for name, item in {"branches": marks, "subject": subject, "unknown": unknown}.items() if item}
 
     proceed()
     marks = branches and branches.marks()
@@ -110,5 +117,7 @@ async def request_model(
     if recorded["place"][0] != own:
         _check_by_order(asker, recorded, branches)
     expected = decisions().expect(calls_in(recorded["response"]), recorded["id"])
+    for call, found in zip(expected, unknown_in(recorded["response"]), strict=True):
+        call.lost = next((each for each in found if each.path not in recorded.get("unknown", ())), None)
     endings().after_response(recorded["id"], asker, expected, is_in_loop=branches is None)
     return recorded["response"]

@@ -55,6 +55,7 @@ from ._context import own_context
 from ._context_locks import await_writers, lock_of, outer_turn
 from ._events import ToolCall
 from ._left_threads import await_threads
+from ._lost_members import check_result
 from ._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
 from ._replay import digest
 from ._set_fields import lost_set_fields, with_set_fields
@@ -308,8 +309,12 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         if "isStructured" in outcome:
             return _STRUCTURED.validate_python(outcome["output"])
         if "withClasses" in outcome:
-            return from_classes(outcome["withClasses"])
-        return self._result.validate_python(outcome["output"]) if "isTyped" in outcome else outcome["output"]
+            return from_classes(outcome["withClasses"], f"tool:{self._inner.name}")
+        if "isTyped" not in outcome:
+            return outcome["output"]
+        result = self._result.validate_python(outcome["output"])
+        check_result(f"tool:{self._inner.name}", outcome["output"], result)
+        return result
 
     def _dump(self, result: object) -> dict[str, Any]:
         """The model reads `str(result)`, so a result that does not come back equal is recorded as that text."""

@@ -12,6 +12,8 @@ from .._differences import is_data, walk
 from ._aliases import parts_of
 from ._calls import refuse
 from ._decisions import decisions
+from ._events import without_iterators
+from ._lost_members import check_result, ignored, json_of, without
 from ._replay import digest, retried_failures
 
 #: Routes into a value, and the snapshots that belong there.
@@ -28,8 +30,20 @@ def parsed(given: Any) -> Any:
     return given
 
 
+async def _check_members(value: object, given: object) -> None:
+    """A model may send members that the class has never had, so the first execution records which ones it ignores."""
+    plain = None
+    with contextlib.suppress(ValueError, TypeError):
+        plain = json_of(without_iterators(value))
+    if isinstance(plain, dict | list) and isinstance(given, dict | list):
+        never_read = await decisions().fixed(f"ignored:{digest(given)}", ignored(given, plain), 0)
+        check_result("model", without(given, never_read), plain)
+
+
 async def defaults_of(value: object, given: object, label: object = None) -> Defaults:
     """Returns the parts of a value that `given` lacks, as the first execution drew them."""
+    if label is None:
+        await _check_members(value, given)
     # Each field has its own record, so that a deploy can add one.
     fields = collections.defaultdict[str, Defaults](list)
     for route, part in _defaults.additions(value, given):

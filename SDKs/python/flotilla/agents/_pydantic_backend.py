@@ -215,9 +215,18 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             prompt += [offered.output_tools, offered.output_object, [each.name for each in offered.function_tools]]
             prompt += [item for key, item in (settings or {}).items() if key.endswith(_SERVER_STATE)]
             prompt += [getattr(each, "file_store_ids", None) for each in offered.native_tools]
+            schemas = {each.name: each.parameters_json_schema for each in offered.function_tools}
             try:
                 return await request_model(
-                    request, config, agent, identity_of(history), _answered(history), _calls_in, prompt, ctx.deps
+                    request,
+                    config,
+                    agent,
+                    identity_of(history),
+                    _answered(history),
+                    _calls_in,
+                    prompt,
+                    ctx.deps,
+                    schemas,
                 )
             except StepFailed as error:
                 if not isinstance(error.cause, StepTimedOut):

@@ -14,7 +14,7 @@ from pydantic_ai.durable_exec._toolset import apply_unit_side_effects
 
 from .._decoding import convert, decoder, parse
 from .._encoding import encode
-from .._execution import in_workflow
+from .._execution import in_workflow, running
 from ..errors import Unencodable
 from ._agent_runs import current_agent
 from ._aliases import copied, first_difference
@@ -63,9 +63,12 @@ def output_functions(schema: Any) -> set[str]:
 
 def _restored(function: object, outcome: dict[str, Any]) -> Any:
     if "result" in outcome:
-        return with_set_fields(from_classes(outcome["result"]), outcome)
+        return with_set_fields(from_classes(outcome["result"], f"tool:{_name_of(function)}"), outcome)
     decode = decoder(typing.get_type_hints(function).get("return"))
-    return with_set_fields(convert(decode, outcome["annotated"]), outcome)
+    result = convert(decode, outcome["annotated"])
+    if (execution := running()) is not None:
+        execution.compare("step", f"tool:{_name_of(function)}", encode(outcome["annotated"]), result)
+    return with_set_fields(result, outcome)
 
 
 def _recorded(function: object, result: object) -> dict[str, Any]:

@@ -16,8 +16,9 @@ from pydantic_core import to_jsonable_python
 
 from .._differences import walk
 from .._guard import allow_io
-from ._aliases import parts_of
+from ._aliases import first_difference, parts_of
 from ._calls import refuse
+from ._lost_members import check_result
 from ._set_fields import lost_set_fields, with_set_fields
 
 #: In a schema. The order of a set differs between processes, a time passes, and a file may go away.
@@ -87,7 +88,8 @@ def with_type(function: object, outcome: dict[str, Any]) -> dict[str, Any]:
                 return outcome
             if _is_stable(_adapter_of(function)):
                 back = _validated(function, plain)
-                if type(back) is type(result) and back == result:
+                # The application's `==` may ignore fields, and the class of an item.
+                if type(back) is type(result) and back == result and not first_difference(result, back, "result"):
                     return outcome | {"typed": lost_set_fields(result, back)}
         with contextlib.suppress(Exception):
             return outcome | {"result": _as_model_reads(result, plain)}
@@ -100,7 +102,9 @@ def typed(tool: str, function: object, outcome: dict[str, Any]) -> dict[str, Any
         return outcome
     plain = {key: item for key, item in outcome.items() if key != "typed"}
     try:
-        return plain | {"result": with_set_fields(_validated(function, outcome["result"]), outcome["typed"])}
+        result = with_set_fields(_validated(function, outcome["result"]), outcome["typed"])
     except Exception as problem:
         # A hook that has redacted the result would now let its JSON pass.
         refuse(f"the recorded result of tool '{tool}' does not fit its return annotation: {problem}")
+    check_result(f"tool:{tool}", outcome["result"], result)
+    return plain | {"result": result}

@@ -16,6 +16,7 @@ from pydantic import BaseModel
 from .._decoding import convert, decoder, parse
 from .._differences import walk
 from .._encoding import encode
+from .._execution import running
 from .._guard import allow_io
 from ._aliases import parts_of
 
@@ -100,8 +101,9 @@ def with_classes(value: Any, kept: Collection[int] = ()) -> Any:
     return plain
 
 
-def from_classes(plain: Any) -> Any:
+def from_classes(plain: Any, step: str = "tool") -> Any:
     """Returns the value. Raises `ValueError` or `TypeError` if a class is missing, or does not fit."""
+    inner = functools.partial(from_classes, step=step)
     if not isinstance(plain, dict):
         return plain
     kind: Any = _named(plain["class"]) if "class" in plain else dict
@@ -112,14 +114,16 @@ def from_classes(plain: Any) -> Any:
         if factory := plain.get("factory"):
             product = functools.partial(from_classes, factory.get("product"))
             mapping.default_factory = _named(factory["name"]) if "name" in factory else product
-        mapping.update({from_classes(key): from_classes(item) for key, item in plain["dict"]})
+        mapping.update({inner(key): inner(item) for key, item in plain["dict"]})
         return mapping
     if "deque" in plain:
-        return collections.deque(map(from_classes, plain["deque"]), plain["maxlen"])
+        return collections.deque(map(inner, plain["deque"]), plain["maxlen"])
     if "class" in plain:
         value = convert(decoder(kind), plain["value"])
         for name, item in plain.get("fields", {}).items():
-            object.__setattr__(value, name, from_classes(item))
+            object.__setattr__(value, name, inner(item))
+        if (execution := running()) is not None:
+            execution.compare("step", step, encode(plain["value"]), value)
         return value
     ((name, items),) = plain.items()
-    return _SEQUENCES[name](map(from_classes, items))
+    return _SEQUENCES[name](map(inner, items))

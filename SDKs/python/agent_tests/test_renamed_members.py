@@ -1,0 +1,161 @@
+"""A deploy that renames a field of an agent's output, of a tool's result or of its arguments."""
+
+import asyncio
+import json
+
+import pytest
+from pydantic import AliasChoices, BaseModel, Field
+from pydantic_ai import NativeOutput
+
+import flotilla
+import test_openai_agents as runners
+import test_pydantic_ai as typed
+from flotilla import openai_agents
+from model_server import call_of
+from shops import SHOPS, deploy, deployed, reason_for_pause, result_of
+from test_langgraph import chat
+
+pytestmark = pytest.mark.flotilla
+
+
+class Old(BaseModel):
+    amount: int | None = None
+
+
+class Renamed(BaseModel):
+    cents: int | None = None
+
+
+class Migrated(BaseModel):
+    cents: int | None = Field(None, validation_alias=AliasChoices("cents", "amount"))
+
+
+class Extended(Old):
+    reason: str | None = None
+
+
+async def output_of(name, kind):
+    with flotilla.allow_io():
+        if name == "pydantic-ai":
+            asking = typed.shop(output_type=NativeOutput(kind)).run("hello")
+        elif name == "openai-agents":
+            asking = openai_agents.run(runners.shop(output_type=kind), "hello")
+        else:
+            asking = chat().with_structured_output(kind).ainvoke("hello")
+    await asking
+
+
+async def tool_result_of(name, kind):
+    def quote():
+        return Old(amount=300)
+
+    quote.__annotations__["return"] = kind
+    with flotilla.allow_io():
+        ask = SHOPS[name](quote)
+    await ask("quote")
+
+
+@pytest.mark.parametrize("kind", [Renamed, Migrated, Extended])
+@pytest.mark.parametrize(
+    ("ask", "name"),
+    [*((output_of, each) for each in SHOPS), (tool_result_of, "pydantic-ai"), (tool_result_of, "openai-agents")],
+)
+async def test_a_run_pauses_if_a_recorded_value_would_lose_a_renamed_field(ask, name, kind, server, caplog):
+    async def body(settings, wait):
+        await ask(name, settings["kind"])
+        await wait()
+        return []
+
+    server.replies = [({"content": '{"amount": 300, "invented": 1}'}, "stop")] if ask is output_of else []
+    async with deployed({"kind": Old}, {"kind": kind}, body) as run:
+        if kind is Renamed:
+            assert "ignores the member 'amount'" in await reason_for_pause(run)
+            caplog.clear()
+        else:
+            await run.result()
+
+
+def refunding(name, kind, refunds, fails=False, **options):
+    async def refund(request):
+        refunds.append(request)
+        if fails:
+            raise flotilla.OutcomeUnknown("lost")
+        return "done"
+
+    refund.__annotations__ = {"request": list[kind], "return": str}
+    return SHOPS[name](refund, **options)
+
+
+CALL = (call_of("refund", json.dumps({"request": [{"amount": 300, "invented": 1}]})), "tool_calls")
+
+
+@pytest.mark.parametrize("kind", [Renamed, Extended])
+@pytest.mark.parametrize("name", SHOPS)
+async def test_an_approved_call_does_not_run_without_a_renamed_argument(name, kind, server, caplog):
+    @flotilla.workflow
+    async def flow() -> None:
+        await asks[-1]("hello")
+
+    server.replies, refunds = [CALL], []
+    asks = [refunding(name, Old, refunds)]
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        await deploy(run := await node.start(flow), lambda: asks.append(refunding(name, kind, refunds)))
+        if kind is Renamed:
+            assert "no longer takes the argument 'request.amount'" in await reason_for_pause(run)
+            caplog.clear()
+            asks.pop()
+            await run.resume()
+        await run.result()
+    assert [each.amount for (each,) in refunds] == [300]
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_finished_call_does_not_keep_its_tool_from_a_rename(name, server):
+    async def body(settings, wait):
+        await settings["ask"]("hello")
+        await wait()
+        return []
+
+    server.replies, refunds = [CALL], []
+    old, new = ({"ask": refunding(name, each, refunds, guarded="")} for each in (Old, Renamed))
+    async with deployed(old, new, body) as run:
+        await run.result()
+    assert len(refunds) == 1
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_redone_call_does_not_run_without_a_renamed_argument(name, server, caplog):
+    @flotilla.workflow
+    async def flow() -> None:
+        await asks[-1]("hello")
+
+    server.replies, refunds = [CALL], []
+    asks = [refunding(name, Old, refunds, fails=True, guarded="")]
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(flow)).result()
+        asks.append(refunding(name, Renamed, refunds, guarded=""))
+        await run.retry()
+        with pytest.raises(flotilla.RunFailed, match="no longer takes the argument"):
+            await run.result()
+    assert len(refunds) == 1
+
+
+class Entity(BaseModel):
+    id: int
+
+    def __eq__(self, other):
+        return self.id == other.id
+
+    __hash__ = None
+
+
+class Patient(Entity):
+    allergy: str
+
+
+async def test_the_model_reads_the_fields_that_the_comparison_of_a_result_ignores():
+    def patients() -> list[Entity]:
+        return [Patient(id=1, allergy="nuts")]
+
+    assert "nuts" in await result_of(SHOPS["pydantic-ai"](patients), "patients")

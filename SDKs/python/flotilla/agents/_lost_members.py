@@ -1,0 +1,90 @@
+"""Finds the members of recorded JSON that a deploy has renamed or removed. Validation drops them without an error."""
+
+import contextlib
+import functools
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from pydantic_core import to_jsonable_python
+
+from .._encoding import encode
+from .._execution import running
+from ..errors import Unencodable
+
+_DEPTH_MAX = 20
+
+
+def check_result(step: str, recorded: object, restored: object) -> None:
+    """Has the engine apply its rules for a step's result."""
+    if (execution := running()) is not None:
+        with contextlib.suppress(ValueError, TypeError, Unencodable):
+            execution.compare("step", step, encode(recorded), json_of(restored))
+
+
+def json_of(value: object) -> Any:
+    """Returns the JSON of a validated value, with the names of its schema."""
+    return to_jsonable_python(value, bytes_mode="base64", fallback=lambda each: type(each).__name__)
+
+
+def ignored(given: object, plain: object, depth: int = 0) -> dict[str, Any]:
+    """Returns the tree of the keys in `given` that the JSON of its validated value lacks. None marks such a key."""
+    if isinstance(given, list) and isinstance(plain, list):
+        pairs = [(str(index), *each) for index, each in enumerate(zip(given, plain, strict=False))]
+        return {key: inner for key, one, other in pairs if (inner := ignored(one, other, depth + 1))}
+    if not (isinstance(given, dict) and isinstance(plain, dict)) or depth > _DEPTH_MAX:
+        return {}
+    trees = {key: ignored(item, plain[key], depth + 1) if key in plain else None for key, item in given.items()}
+    return {key: tree for key, tree in trees.items() if tree != {}}
+
+
+def without(given: Any, tree: dict[str, Any]) -> Any:
+    """Drops the keys that `ignored` has found."""
+    if tree and isinstance(given, list):
+        return [without(item, tree.get(str(index)) or {}) for index, item in enumerate(given)]
+    if tree and isinstance(given, dict):
+        return {key: without(item, tree.get(key, {})) for key, item in given.items() if tree.get(key, {}) is not None}
+    return given
+
+
+class Unknown(NamedTuple):
+    """An argument that the schema of its tool lacks."""
+
+    path: str
+    #: Whether the schema has another one beside it, which the call lacks.
+    is_replaced: bool
+
+
+def _variants(schema: Any, root: Any, depth: int = 0) -> Iterator[dict[str, Any]]:
+    if not isinstance(schema, dict) or depth > _DEPTH_MAX:
+        yield {}
+    elif isinstance(reference := schema.get("$ref"), str):
+        target = functools.reduce(lambda outer, name: outer.get(name, {}), reference.split("/")[1:], root)
+        yield from _variants(target, root, depth + 1)
+    elif options := [each for key in ("anyOf", "oneOf", "allOf") for each in schema.get(key) or ()]:
+        for each in options:
+            yield from _variants(each, root, depth + 1)
+    else:
+        yield schema
+
+
+def _unknown(given: object, schemas: list[Any], root: Any, path: str) -> Iterator[Unknown]:
+    variants = [each for schema in schemas for each in _variants(schema, root)]
+    if isinstance(given, list) and (items := [each["items"] for each in variants if "items" in each]):
+        for each in given:
+            yield from _unknown(each, items, root, path)
+    objects = [each for each in variants if each.get("type", "object") == "object"]
+    if isinstance(given, dict) and objects:
+        fields = [each.get("properties") for each in objects]
+        others = [each["additionalProperties"] for each in objects if each.get("additionalProperties")]
+        for key, item in given.items() if None not in fields or others else ():
+            if own := [each[key] for each in fields if each and key in each] or others:
+                yield from _unknown(item, own, root, f"{path}{key}.")
+            elif item is not None:
+                yield Unknown(path + key, any(name not in given for each in fields for name in each or ()))
+
+
+def unknown_arguments(arguments: object, schema: object) -> list[Unknown]:
+    """Returns those that a JSON schema does not name. An MCP server may send any schema."""
+    with contextlib.suppress(AttributeError, TypeError, RecursionError):
+        return [*dict.fromkeys(_unknown(arguments, [schema], schema, ""))]
+    return []
