@@ -6,7 +6,7 @@ import pytest
 
 import flotilla
 from flotilla.testing import replay
-from support import echo, node_and_worker_with, node_with, redeploy, until
+from support import echo, node_and_worker_with, node_with, redeploy, until, until_waiting
 
 pytestmark = pytest.mark.flotilla
 
@@ -164,6 +164,23 @@ async def test_a_fork_of_the_retried_run_emits_each_value_once_in_all_its_replay
         await fork.result()
         await replay([order.workflow], await fork.history())
         assert [event.value async for event in fork.stream()] == ["packed", "end"]
+
+
+async def test_the_token_that_a_branch_has_emitted_after_the_failure_replays():
+    async def body(order, ship, pack):
+        async def asking():
+            await pack()
+            await flotilla.emit((await flotilla.awakeable("answer", bool)).token)
+
+        for outcome in await asyncio.gather(ship(), asking(), return_exceptions=True):
+            if outcome is not None:
+                raise outcome
+
+    order = Order(body)
+    async with node_with(order.workflow) as node:
+        await until_waiting(run := await order.retried(node))
+        await replay([order.workflow], await run.history())
+        assert len(await order.finish(run)) == 2
 
 
 @pytest.mark.parametrize("follows", ["directly", "a new step", "a handler's step"])

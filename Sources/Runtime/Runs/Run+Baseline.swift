@@ -14,6 +14,11 @@ extension Run {
     /// Whether an operator has accepted a difference in the code. A retry and a fork redo calls of unchanged code.
     package var isBaselineOfOperator: Bool { steps[Self.baselineKey]?.value == Array("true".utf8) }
 
+    /// Whether a retry has set the latest baseline.
+    package var isBaselineOfRetry: Bool {
+        steps[Self.baselineKey].flatMap { Int64(String(decoding: $0.value, as: UTF8.self)) } != nil
+    }
+
     /// Whether the latest acceptance belongs to the pause at `time`, because the run has made no step in between.
     package func hasAccepted(pauseAt time: Int64) -> Bool {
         let baseline = replayBaseline

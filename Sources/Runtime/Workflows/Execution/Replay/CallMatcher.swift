@@ -76,6 +76,7 @@ struct CallMatcher {
     /// The times of each retried failure and of its retry.
     private(set) var retries: [(failedAt: Int64, retriedAt: Int64)] = []
     private(set) var retriedWrites: [ByteText: [RetriedWrites]] = [:]
+    private(set) var lastStepAt = Int64.min
     /// The steps that were recorded between such a failure and its retry, by name and in order.
     private var failedPath: [ByteText: ArraySlice<RecordKey>] = [:]
     /// The fingerprints of the steps that a retry has forgotten and no call has taken.
@@ -108,6 +109,7 @@ struct CallMatcher {
         (baseline, orderedUntil) = (run.replayBaseline, run.isBaselineOfOperator ? .max : run.checkedUntil)
         var names: Set<ByteText> = []
         run.steps.visit { key, step in
+            if !InnerKey.isInner(key) { lastStepAt = max(lastStepAt, step.recordedAt) }
             guard let marker = ReplayMarker(key) else { return }
             markers[marker] = step.recordedAt
             if marker.kind == .written { retriedWrites[marker.call.key.name, default: []].append(.init(key, step)) }

@@ -340,7 +340,7 @@ extension RunExecution {
             let attempts = recorded.attempts[step], attempts.nextAt == nil, followsRelease4
         else { return }
         // A retry after an error of the function's own keeps the cancellation of an at-most-once step.
-        let isKept = failed.failure == .interruptedStep && recorded.checkedUntil > .min
+        let isKept = failed.failure == .interruptedStep && recorded.isBaselineOfRetry
         guard isKept || attempts.failedAt > recorded.replayBaseline else { return }
         throw pause(
             "the recorded step \(step) was cancelled with its branch, and this code does not cancel that branch",

@@ -46,13 +46,14 @@ extension RunExecution {
         }
     }
 
-    /// Only the replays before the next new value compare. Later ones follow the markers, whatever a deploy has edited.
+    /// Replays compare only until the run has a new step or value. Later ones follow the markers, whatever is edited.
     func match(ofWrite slot: StepKey) -> WriteMatch {
         guard let count = recorded.checkpoints[slot.name]?.count, slot.occurrence < count else { return .byOrder }
         return state.withLock { state in
             guard !state.matcher.retriedWrites.isEmpty else { return .byOrder }
             if state.matcher.has(.unrepeated, RecordKey(.step, slot)) { return .never }
-            let retry = state.matcher.retriedWrites[slot.name]?.first { $0.count == count }
+            let lastStepAt = state.matcher.lastStepAt
+            let retry = state.matcher.retriedWrites[slot.name]?.first { $0.count == count && $0.retriedAt > lastStepAt }
             return retry?.failedAt ?? .max <= state.scheduler.position.ofWaits ? .byValue : .byOrder
         }
     }
@@ -60,8 +61,11 @@ extension RunExecution {
     /// Whether a write takes the stored value for its own. A dropped one is empty, and shows no difference.
     func takes(_ stored: [UInt8], at slot: StepKey, for bytes: [UInt8], _ match: WriteMatch) throws -> Bool {
         guard match == .byValue, !stored.isEmpty, stored != bytes else { return match != .never }
-        let areValues = StreamRecord.kind(of: stored) == nil && StreamRecord.kind(of: bytes) == nil
-        if areValues, try readable(stored) == readable(bytes) { return true }
+        if StreamRecord.kind(of: stored) == nil, StreamRecord.kind(of: bytes) == nil {
+            let values = [try readable(stored), try readable(bytes)]
+            // A token changes when its run moves, and an exported history lacks its secret.
+            if values[0] == values[1] || values.allSatisfy({ $0.contains(AwakeableToken.prefix.utf8) }) { return true }
+        }
         record(ReplayMarker(.unrepeated, RecordKey(.step, slot)))
         return false
     }
