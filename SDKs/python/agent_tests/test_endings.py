@@ -375,3 +375,31 @@ async def test_an_agent_does_not_take_the_answer_of_another_with_the_same_node(s
     model = chat()
     async with deployed({"team": "triage"}, {"team": "billing"}, body) as run:
         assert "'billing/model' would get an answer that was recorded for 'triage/model'" in await reason_for_pause(run)
+
+
+async def test_a_retry_does_not_undo_the_failure_that_a_parallel_branch_has_handled():
+    async def handling():
+        try:
+            await with_input_guardrail(settings["refuses"])
+        except agents.AgentsException:
+            await echo("rejected")
+
+    async def failing():
+        async def check(*_):
+            for each in range(9):
+                await echo(each)
+            return guard(settings["refuses"])()
+
+        await openai_agents.run(runners.shop(output_guardrails=[agents.OutputGuardrail(check)]), "hello again")
+
+    @flotilla.workflow
+    async def flow() -> None:
+        await asyncio.gather(handling(), failing())
+
+    settings = {"refuses": True}
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(flow)).result()
+        settings["refuses"] = False
+        await run.retry()
+        assert "its outcome may differ" in await reason_for_pause(run)

@@ -334,3 +334,20 @@ async def test_invalid_arguments_show_the_state_neither_in_the_log_nor_in_the_hi
         history = str(await run.history())
     assert "Field required" in history and "Field required" in caplog.text
     assert "SESAME" not in history + caplog.text
+
+
+@pytest.mark.parametrize("inline", [False, True])
+async def test_a_direct_call_of_a_hidden_tool_does_not_hide_later_text(inline):
+    @tool(stream=False, inline=inline)
+    async def secret() -> str:
+        """Hides."""
+        return "hidden"
+
+    async def ask(script):
+        await secret.ainvoke({})
+        await model.ainvoke(script)
+
+    model = chat()
+    async with started(ask, "hello") as run:
+        await run.result(timeout=30)
+        assert await events_of(run, flotilla.agents.Text)

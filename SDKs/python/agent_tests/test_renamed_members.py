@@ -4,7 +4,8 @@ import asyncio
 import json
 
 import pytest
-from pydantic import AliasChoices, BaseModel, Field
+from pydantic import AliasChoices, BaseModel, ConfigDict, Field, computed_field
+from pydantic.alias_generators import to_camel
 from pydantic_ai import NativeOutput
 
 import flotilla
@@ -101,7 +102,7 @@ async def test_an_approved_call_does_not_run_without_a_renamed_argument(name, ki
     async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
         await deploy(run := await node.start(flow), lambda: asks.append(refunding(name, kind, refunds)))
         if kind is Renamed:
-            assert "no longer takes the argument 'request.amount'" in await reason_for_pause(run)
+            assert "no longer names the argument 'request.amount'" in await reason_for_pause(run)
             caplog.clear()
             asks.pop()
             await run.resume()
@@ -136,7 +137,7 @@ async def test_a_redone_call_does_not_run_without_a_renamed_argument(name, serve
             await (run := await node.start(flow)).result()
         asks.append(refunding(name, Renamed, refunds, guarded=""))
         await run.retry()
-        with pytest.raises(flotilla.RunFailed, match="no longer takes the argument"):
+        with pytest.raises(flotilla.RunFailed, match="no longer names the argument"):
             await run.result()
     assert len(refunds) == 1
 
@@ -159,3 +160,31 @@ async def test_the_model_reads_the_fields_that_the_comparison_of_a_result_ignore
         return [Patient(id=1, allergy="nuts")]
 
     assert "nuts" in await result_of(SHOPS["pydantic-ai"](patients), "patients")
+
+
+class Camel(BaseModel):
+    model_config = ConfigDict(alias_generator=to_camel, populate_by_name=True)
+    order_id: int = 0
+    line_items: list["Camel"] = []
+
+
+class Ratio(BaseModel):
+    amount: int = Field(exclude=True)
+
+    @computed_field
+    def inverse(self) -> float:
+        return 1 / (self.amount - 300)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_unchanged_code_may_use_aliases_failing_properties_and_two_classes_for_one_answer(name, server):
+    def order() -> Camel:
+        return Camel(line_items=[Camel(order_id=7)])
+
+    async def ask(script):
+        for kind in Old, Renamed, Ratio:
+            await output_of(name, kind)
+        return await shop(script)
+
+    server.replies, shop = [({"content": '{"amount": 300}'}, "stop")] * 3, SHOPS[name](order)
+    assert "7" in await result_of(ask, "order")

@@ -41,6 +41,7 @@ from ._events import (
     events,
     has_large_number,
     is_muted,
+    muting,
     recordable,
     well_formed,
     without_iterators,
@@ -273,8 +274,7 @@ async def _record(
                 if used:
                     warn(f"step '{name}' has raised {type(problem).__name__}, and has lost the usage of its delegates")
                 raise
-            shown = without_inputs(problem)
-            raise CallFailed(shown, changed, response, used, arguments) from shown
+            raise CallFailed(problem, changed, response, used, arguments) from without_inputs(problem)
         # A model or a tool may return any number, and the engine refuses some.
         outcome = {"json": json.dumps(result)} if has_large_number(result) else {"result": result}
         outcome |= {key: item for key, item in {"response": response, "arguments": arguments}.items() if item}
@@ -353,13 +353,15 @@ async def call_tool(
     else:
         call = dataclasses.replace(call, arguments=recordable(call.arguments))
 
+    hides_delegates = options.inline and not shows_data
+
     async def announced() -> Any:
         if show:
             await events.emit(call)
         if is_blocking and not options.inline and (attempt := _attempts.current.get()) is not None:
             # A cancellation then waits for the result, although a framework runs the thread.
             attempt.is_blocking = True
-        with watching_captures(call.name, closure, None if options.inline else context):
+        with watching_captures(call.name, closure, None if options.inline else context), muting(hides_delegates):
             result = await body()
         if show and (shown := show(result)):
             text = _text(shown[0])[:_SHOWN_MAX] if shows_data else ""
@@ -388,7 +390,6 @@ async def call_tool(
 
     async def run() -> Any:
         start = required("a tool").time()
-        is_muted.set(not shows_data)
         try:
             lock = lock_of(context, None if options.inline else (call.name, identity[1]))
             has_to_wait = await await_writers(context) or (lock is not None and lock.locked())

@@ -42,14 +42,14 @@ def captured(function: object) -> dict[str, bytes]:
     return {}
 
 
-def _watched(function: object) -> dict[str, object]:
-    """Also has the plain members of the captured objects that lack JSON."""
-    data: dict[str, object] = {**captured(function)}
+def _watched(function: object, is_callback: bool) -> dict[str, object]:
+    """Also has the plain members of the captured objects that lack JSON. A callback's object may be a large service."""
+    data: dict[str, object] = {} if is_callback else {**captured(function)}
     with contextlib.suppress(RuntimeError):
         for name, item in _variables(function).items():
             if name not in data and not inspect.isclass(item) and not inspect.ismodule(item):
-                data[name] = state_of(item)
-                members = public_members(item).items()
+                data[name] = outline(item) if isinstance(item, _PLAIN) else state_of(item)
+                members = () if isinstance(item, _PLAIN) else public_members(item).items()
                 data |= {f"{name}.{key}": outline(each) for key, each in members if isinstance(each, _PLAIN)}
     return data
 
@@ -68,10 +68,10 @@ def _callbacks(context: object) -> dict[str, object]:
 def watching_captures(tool: str, function: object, context: object) -> Iterator[None]:
     """Warns if a variable of a tool or of a callback in its context changes. The workflow may have done that."""
     functions = {"": function} | _callbacks(context)
-    before = {owner: _watched(each) for owner, each in functions.items()}
+    before = {owner: _watched(each, bool(owner)) for owner, each in functions.items()}
     yield
     for owner, each in functions.items():
-        for name, data in _watched(each).items():
+        for name, data in _watched(each, bool(owner)).items():
             if before[owner].get(name, data) != data:
                 warn(
                     f"variable '{name}'{owner} has changed while tool '{tool}' ran, and a replay lacks what a tool "

@@ -32,6 +32,7 @@ _MEANINGS = {
     "failed": "the agent's failure before any start",
 }
 _STARTS = ("step", "inline", "invalid")
+_FAILED_AT = "_flotilla_failed_at"
 
 #: Set for an agent that makes other steps if it asks, so that a replay cannot ask in its place.
 needs_same_approvals = ContextVar("flotilla.needs_same_approvals", default=False)
@@ -82,7 +83,7 @@ class Decisions:
         # A replay would get parallel replies in one turn, and the first execution in several.
         self._lock = asyncio.Lock()
         self.latest_response = ""
-        self._latest_time, self._failure_times = -math.inf, set[float]()
+        self._latest_time, self._unhandled = -math.inf, set[float]()
         required("an agent").before_failure = self._before_failure
 
     def expect(self, calls: Collection[ToolCall], response_id: str) -> list[OpenCall]:
@@ -121,7 +122,7 @@ class Decisions:
         # A step that had started before the loss has its result, unless it was interrupted or is redone.
         lost_argument.set(None if recorded[2] else entry.lost)
         if entry.lost and (recorded[0] == "inline" or (recorded[0] == "step" and recorded[2])):
-            required("a tool").doubt(f"{loss_of(entry.lost, call.name)}, so the call would run without it")
+            required("a tool").doubt(f"{loss_of(entry.lost, call.name)}, so the call may run without it")
         return recorded[:2]
 
     def expects(self, call: ToolCall) -> bool:
@@ -169,9 +170,16 @@ class Decisions:
         execution = required("an agent")
         self._latest_time = time = execution.time()
         if problem is not None:
-            self._failure_times.add(time)
+            # The task of an outer run decides whether the workflow handles the error.
+            self._unhandled -= (times := vars(problem).setdefault(_FAILED_AT, set()))
+            times.add(time)
+            execution.branch().add_done_callback(self._note_end)
         is_of_call = problem is not None and bool(_failures.origins(problem))
         return Outcome(time, len(retried_failures()), is_of_call, execution.is_replaying)
+
+    def _note_end(self, task: Any) -> None:
+        if not task.cancelled() and task._exception is not None:
+            self._unhandled |= _failure_times(task._exception)
 
     async def is_binding(self, recorded: Outcome) -> bool:
         """Whether the workflow may have used an outcome that this execution does not have."""
@@ -184,7 +192,8 @@ class Decisions:
         execution = required("an agent")
         # Parallel agents may have failed for the same reason.
         first = min(vars(link).get(STARTED_AT, math.inf) for link in _failures.chain(problem))
-        times = {each for each in self._failure_times if each >= first} | ({self._latest_time} & {execution.time()})
+        times = _failure_times(problem) | {each for each in self._unhandled if each >= first}
+        times |= {self._latest_time} & {execution.time()}
         # A failure in the middle of a history is a deploy's.
         for each in () if execution.is_replaying else sorted(times):
             await self._next(f"failed:{each}", True, 0)
@@ -224,9 +233,14 @@ class Decisions:
         return parse(await required("an agent")._fix_defaults(f"call:{key}", use, encode(own)))
 
 
+def _failure_times(problem: BaseException) -> set[float]:
+    """Returns when an error and those behind it have ended agents."""
+    return {time for link in _failures.chain(problem) for time in vars(link).get(_FAILED_AT, ())}
+
+
 def loss_of(argument: Unknown, tool: str) -> str:
     """Describes an argument that a deploy has renamed or removed."""
-    return f"tool '{tool}' no longer takes the argument {argument.path!r} of a call that a model has made"
+    return f"tool '{tool}' no longer names the argument {argument.path!r} of a call that a model has made"
 
 
 def _may_be_redone(failed_at: float | None) -> bool:

@@ -35,7 +35,7 @@ class CallFailed(Exception):
         self, problem: Exception, changes: dict[str, Any], response: str, usage: object = None, arguments: str = ""
     ) -> None:
         for size in _MEMBER_SIZES:
-            super().__init__(_cut(f"{type(problem).__name__}: {problem}", size))
+            super().__init__(_cut(f"{type(problem).__name__}: {without_inputs(problem)}", size))
             self.raised, self.response, self.arguments = _describe(problem, size), response, arguments
             if len(json.dumps([self.args, self.raised], ensure_ascii=False).encode(errors="replace")) <= _BYTES_MAX:
                 break

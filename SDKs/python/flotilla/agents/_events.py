@@ -130,6 +130,17 @@ def recordable(plain: Any) -> Any:
     return [*map(recordable, plain)] if isinstance(plain, list) else json.dumps(plain)
 
 
+@contextlib.contextmanager
+def muting(mutes: bool) -> Iterator[None]:
+    """Sets `is_muted` for a block, if asked to."""
+    outer = is_muted.get()
+    is_muted.set(outer or mutes)
+    try:
+        yield
+    finally:
+        is_muted.set(outer)
+
+
 async def emit_text(text: str) -> None:
     """Emits text in events of a bounded size, unless readers must not see it."""
     for start in () if is_muted.get() else range(0, len(text), _BATCH_MAX):

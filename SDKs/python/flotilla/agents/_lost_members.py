@@ -5,29 +5,51 @@ import functools
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from pydantic import RootModel
 from pydantic_core import to_jsonable_python
 
+from .._defaults import _fields_with_extra
 from .._encoding import encode
 from .._execution import running
-from ..errors import Unencodable
+from ._aliases import parts_of
 
 _DEPTH_MAX = 20
 
 
-def check_result(step: str, recorded: object, restored: object) -> None:
-    """Has the engine apply its rules for a step's result."""
+def check_result(step: str, recorded: object, restored: object, *, by_alias: bool = True) -> None:
+    """Has the engine apply its rules for a step's result. `by_alias` is as for the recorded JSON."""
     if (execution := running()) is not None:
-        with contextlib.suppress(ValueError, TypeError, Unencodable):
-            execution.compare("step", step, encode(recorded), json_of(restored))
+        # The application's serializers and computed fields may raise anything.
+        with contextlib.suppress(Exception):
+            plain = to_jsonable_python(restored, by_alias=by_alias, bytes_mode="base64")
+            execution.compare("step", step, encode(recorded), plain)
 
 
-def json_of(value: object) -> Any:
-    """Returns the JSON of a validated value, with the names of its schema."""
-    return to_jsonable_python(value, bytes_mode="base64", fallback=lambda each: type(each).__name__)
+def as_read(value: Any, given: Any) -> Any:
+    """Returns the part of JSON that its validated value has read, with the fields that the JSON lacks."""
+    value = value.root if isinstance(value, RootModel) else value
+    if isinstance(given, list) and isinstance(value, list | tuple) and len(value) == len(given):
+        return [*map(as_read, value, given)]
+    if isinstance(given, dict) and isinstance(value, dict):
+        # Validation may convert keys, and a TypedDict drops unknown ones.
+        pairs = zip(given, value.values(), strict=False) if given.keys().isdisjoint(value) else value.items()
+        return {key: as_read(item, given[key]) if key in given else _filled(item) for key, item in pairs}
+    if not (isinstance(given, dict) and (fields := _fields_with_extra(value))):
+        return given
+    read = {}
+    for name, field in fields.items():
+        key, member = next(filter(given.__contains__, field.keys), None), getattr(value, name, None)
+        read[key or name] = _filled(member) if key is None else as_read(member, given[key])
+    return read
+
+
+def _filled(member: object) -> object:
+    """The engine only tells empty members from those that a validator has migrated."""
+    return member if isinstance(member, str | int | float | None) else None if parts_of(member) == {} else True
 
 
 def ignored(given: object, plain: object, depth: int = 0) -> dict[str, Any]:
-    """Returns the tree of the keys in `given` that the JSON of its validated value lacks. None marks such a key."""
+    """Returns the tree of the keys in `given` that the result of `as_read` lacks. None marks such a key."""
     if isinstance(given, list) and isinstance(plain, list):
         pairs = [(str(index), *each) for index, each in enumerate(zip(given, plain, strict=False))]
         return {key: inner for key, one, other in pairs if (inner := ignored(one, other, depth + 1))}

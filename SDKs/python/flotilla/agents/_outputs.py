@@ -12,8 +12,7 @@ from .._differences import is_data, walk
 from ._aliases import parts_of
 from ._calls import refuse
 from ._decisions import decisions
-from ._events import without_iterators
-from ._lost_members import check_result, ignored, json_of, without
+from ._lost_members import as_read, check_result, ignored, without
 from ._replay import digest, retried_failures
 
 #: Routes into a value, and the snapshots that belong there.
@@ -32,12 +31,10 @@ def parsed(given: Any) -> Any:
 
 async def _check_members(value: object, given: object) -> None:
     """A model may send members that the class has never had, so the first execution records which ones it ignores."""
-    plain = None
-    with contextlib.suppress(ValueError, TypeError):
-        plain = json_of(without_iterators(value))
-    if isinstance(plain, dict | list) and isinstance(given, dict | list):
-        never_read = await decisions().fixed(f"ignored:{digest(given)}", ignored(given, plain), 0)
-        check_result("model", without(given, never_read), plain)
+    if isinstance(given, dict | list):
+        read = as_read(value, given)
+        never_read = await decisions().fixed(f"ignored:{digest(given)}", ignored(given, read))
+        check_result("model", without(given, never_read), read)
 
 
 async def defaults_of(value: object, given: object, label: object = None) -> Defaults:

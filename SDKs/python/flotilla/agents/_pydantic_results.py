@@ -106,5 +106,5 @@ def typed(tool: str, function: object, outcome: dict[str, Any]) -> dict[str, Any
     except Exception as problem:
         # A hook that has redacted the result would now let its JSON pass.
         refuse(f"the recorded result of tool '{tool}' does not fit its return annotation: {problem}")
-    check_result(f"tool:{tool}", outcome["result"], result)
+    check_result(f"tool:{tool}", outcome["result"], result, by_alias=False)
     return plain | {"result": result}
