@@ -76,7 +76,8 @@ async def _decided(call: ToolCall, wanted: str, detail: Any, context: object) ->
         if decision == "ask":
             return await _ask(call.name, call.arguments, call.call_id, detail)
         # A deploy may edit a tool's body, and past calls must keep their order.
-        access.set(detail if decision == "step" else None)
+        # An inline tool can reach the context in any way.
+        access.set(detail if decision == "step" else "reads" if decision == "inline" else None)
         return None
 
 

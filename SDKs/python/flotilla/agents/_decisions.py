@@ -118,7 +118,9 @@ class Decisions:
             self._granted[entry.key].append(recorded)
         elif recorded[0] != wanted and not (may_differ and recorded[0] == "ask"):
             remedy = "roll back and resume the run, or fork it from the model request that made the call"
-            await required("a tool").pause_and_wait(f"{_difference(call, recorded[0], wanted)}; {remedy}")
+            rule = "; an approval cannot change for parallel calls with a context, or with a session"
+            reason = _difference(call, recorded[0], wanted) + (rule if "ask" in (recorded[0], wanted) else "")
+            await required("a tool").pause_and_wait(f"{reason}; {remedy}")
         # A step that had started before the loss has its result, unless it was interrupted or is redone.
         lost_argument.set(None if recorded[2] else entry.lost)
         if entry.lost and (recorded[0] == "inline" or (recorded[0] == "step" and recorded[2])):

@@ -88,9 +88,9 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
         if isinstance(invoker, Invoker) and invoker.keeps_time and function_tool.timeout_seconds is not None:
             running = copy.copy(function_tool)
             running.on_invoke_tool, running.timeout_seconds = invoker.timing(function_tool.timeout_seconds), None
+        # The wait for the context's lock must not use up a timeout.
+        await await_writers(context.context, "timeout")
         if start == "step" or isinstance(invoker, Invoker):
-            # The wait for the context's lock must not use up a timeout.
-            await await_writers(context.context, "timeout")
             queue = lock_of(
                 context.context, (call.name, digest(call.arguments)) if start == "step" else None, "timeout"
             )

@@ -13,6 +13,7 @@ import linecache
 import sys
 import types
 from collections.abc import Callable, Iterator, Mapping
+from contextvars import ContextVar
 from typing import Any
 
 from .._guard import allow_io
@@ -93,6 +94,10 @@ class _Search:
     @functools.cached_property
     def _members(self) -> dict[Any, _Reach]:
         return {name: _reach_of(item) for name, item in public_members(self._context).items()}
+
+    @functools.cached_property
+    def _parts(self) -> set[int]:
+        return {id(self._context), *map(id, containers_of(public_members(self._context)))}
 
     @functools.cached_property
     def _classes(self) -> set[type]:
@@ -224,6 +229,9 @@ class _Search:
             for kind in self._classes:
                 self.visit(inspect.getattr_static(kind, name, None), [reach, *positional], named)
             return
+        if name == "get" and isinstance(variable := _resolved(getattr(call.func, "value", call), scope), ContextVar):
+            # The search does not follow the context out of a variable.
+            self.writes |= id(variable.get(None)) in self._parts
         callee, given = _resolved(call.func, scope), {*positional, *named.values()}
         match call.func:
             case ast.Attribute(ast.Attribute(owner, member)) if self._reach(owner, names) == _Reach.CONTEXT:
@@ -312,4 +320,6 @@ def access_of(function: object, context: object) -> Access:
     if search.appends:
         return "appends"
     used = encoded_members({name: item for name, item in members.items() if search.used & {name, None}})
-    return "reads" if used or search.reads else None
+    # Another name may be a property, a default of the class or a key that an earlier call adds.
+    is_derived = any(str(name)[:1] != "_" and name not in members for name in search.used - {None})
+    return "reads" if used or search.reads or is_derived else None

@@ -1,0 +1,106 @@
+"""Calls that read what an earlier call of the same response changes in the context, without naming that member."""
+
+import contextvars
+import dataclasses
+
+import agents
+import pytest
+from langchain.agents import create_agent
+from langgraph.prebuilt import ToolRuntime
+from pydantic_ai import RunContext
+
+import test_openai_agents as runners
+import test_pydantic_ai as typed
+from flotilla import langgraph, openai_agents
+from flotilla.pydantic_ai import Durability, ToolOptions
+from shops import result_of
+from test_langgraph import chat
+
+pytestmark = pytest.mark.flotilla
+
+current = contextvars.ContextVar("current")
+
+
+@dataclasses.dataclass
+class Cart:
+    off: int = 0
+
+    @property
+    def total(self):
+        return 100 - self.off
+
+
+class Bare:
+    off = 0
+
+
+async def coupon(ctx: RunContext[Cart]) -> str:
+    ctx.deps.off = 20
+    return "set"
+
+
+async def by_property(ctx: RunContext[Cart]) -> int:
+    return ctx.deps.total
+
+
+async def by_field(ctx: RunContext[Cart]) -> int:
+    return 100 - ctx.deps.off
+
+
+async def by_variable() -> int:
+    return 100 - current.get().off
+
+
+@pytest.mark.parametrize(
+    ("kind", "charge", "inline"),
+    [(Cart, by_property, False), (Bare, by_field, False), (Cart, by_variable, False), (Cart, by_field, True)],
+)
+async def test_a_call_sees_the_change_of_an_earlier_one(kind, charge, inline):
+    async def ask(script):
+        current.set(cart := kind())
+        return (await agent.run(script, deps=cart)).output
+
+    agent = typed.shop(Durability(tools={charge.__name__: ToolOptions(inline=inline)}), tools=[coupon, charge])
+    assert await result_of(ask, f"coupon {charge.__name__}") == "Done: set, 80"
+
+
+@pytest.mark.parametrize("reader", ["inline", "delegate"])
+async def test_an_inline_tool_or_a_delegate_of_the_openai_sdk_sees_that_change(reader):
+    async def coupon(ctx: agents.RunContextWrapper[Cart]) -> str:
+        ctx.context.off = 20
+        return "set"
+
+    def charge(ctx: agents.RunContextWrapper[Cart], agent=None) -> str:
+        seen.append(ctx.context.total)
+        return "paid"
+
+    async def inline(ctx: agents.RunContextWrapper[Cart]) -> str:
+        return charge(ctx)
+
+    readers = [openai_agents.tool(inline, inline=True), runners.shop(instructions=charge).as_tool("delegate", "Pays.")]
+    agent, seen = runners.shop(tools=[openai_agents.tool(coupon), *readers]), []
+
+    async def ask(script):
+        await openai_agents.run(agent, script, context=Cart())
+
+    await result_of(ask, f"coupon {reader}")
+    assert {*seen} == {80}
+
+
+async def test_an_inline_tool_of_langgraph_sees_that_change():
+    @langgraph.tool
+    async def coupon(runtime: ToolRuntime[Cart]) -> str:
+        """Sets."""
+        runtime.context.off = 20
+        return "set"
+
+    @langgraph.tool(inline=True)
+    async def charge(runtime: ToolRuntime[Cart]) -> int:
+        """Reads."""
+        return runtime.context.total
+
+    async def ask(script):
+        return (await agent.ainvoke({"messages": [("user", script)]}, context=Cart()))["messages"][-1].content
+
+    agent = create_agent(chat(), [coupon, charge], context_schema=Cart)
+    assert await result_of(ask, "coupon charge") == "Done: set, 80"
