@@ -65,8 +65,8 @@ class Execution(WorkflowLoop):
     turn_flags = 0
     #: What the adapters of agent frameworks keep for this execution.
     agent_state: dict[object, Any] | None = None
-    #: Lets those adapters record that the function has failed.
-    before_failure: Callable[[Exception], Awaitable[None]] | None = None
+    #: Gives those adapters the error of the function, or None, before its other tasks are cancelled.
+    before_end: Callable[[Exception | None], Awaitable[None]] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
     observe_end: Callable[[BaseException | None], None] | None = None
     _grace: Grace | None = None
@@ -308,7 +308,7 @@ class Execution(WorkflowLoop):
         for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes, self._cancellations):
             table.clear()
         self._main = self._start = self.continuation = self._own_error = self._interruption = None
-        self.handlers = self.observe_end = self.agent_state = self.before_failure = self._grace = None
+        self.handlers = self.observe_end = self.agent_state = self.before_end = self._grace = None
 
     # Calls
 

@@ -182,6 +182,8 @@ class AgentRun:
         if isinstance(problem, Exception) and not has_timed_out and self._root._error is None:
             self._warn_of_running_tools(problem)
         try:
+            if isinstance(problem, Exception) and is_own_failure(problem):
+                await finish_tools(lambda step: _is_plain_tool(step) and self._encloses(step.context.get(_current)))
             while isinstance(problem, Exception | None) and (steps := self._steps()):
                 await asyncio.wait(steps)
         finally:
@@ -199,6 +201,9 @@ class AgentRun:
         for tool in self._tools if "GraphBubbleUp" not in _class_names(problem) else ():
             if tool.steps():
                 tool.warn_of_lost_result()
+
+    def _encloses(self, run: "AgentRun | None") -> bool:
+        return run is not None and (run._outer is self or self._encloses(run._outer))
 
     def _steps(self) -> list[Call]:
         return [call for tool in self._tools for call in tool.steps()]
@@ -266,6 +271,27 @@ def current_agent() -> AgentRun | None:
 def is_of_tool(step: Invocation) -> bool:
     """Whether a step is a tool, or belongs to an inline one."""
     return bool(step.context.get(_is_in_lone_tool) or step.context.get(_enclosing_tools))
+
+
+def _is_plain_tool(step: Invocation) -> bool:
+    return is_of_tool(step) and step.name.startswith("tool:")
+
+
+async def finish_tools(selects: Callable[[Invocation], bool] = _is_plain_tool) -> None:
+    """Waits for the steps of agents that the code around them has left running, as `gather` does after a failure."""
+    execution = required("an agent")
+
+    def steps() -> list[Call]:
+        return [
+            call
+            for number, step in execution.invocations.items()
+            if isinstance(call := execution.calls.get(number), Call)
+            and selects(step)
+            and not (call.done() or (step.retry and step.retry.cancel_with_run))
+        ]
+
+    while not execution.is_over and (calls := steps()):
+        await asyncio.wait(calls)
 
 
 def enclosing_origin() -> str:

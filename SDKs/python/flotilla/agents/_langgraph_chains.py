@@ -1,19 +1,19 @@
 """Gives the retries, fallbacks and parallel branches of LangChain the rules of an agent's run."""
 
-import asyncio
 import contextlib
 import functools
 from collections.abc import AsyncIterator, Awaitable, Iterator
 from contextvars import ContextVar
 from typing import Any
 
-from langchain_core.runnables import RunnableParallel, RunnableWithFallbacks
+from langchain_core.runnables import RunnableParallel, RunnableWithFallbacks, base, configurable, router
 from langchain_core.runnables.retry import RunnableRetry
+from langchain_core.runnables.utils import gather_with_concurrency
+from langgraph.errors import GraphInterrupt
 from tenacity import RetryError
 
-from .._calls import Call
-from .._execution import in_workflow, required, running
-from ._agent_runs import AgentRun, agent_run, current_agent, is_of_tool, start_over
+from .._execution import in_workflow, running
+from ._agent_runs import AgentRun, agent_run, current_agent, finish_tools, is_of_tool, start_over
 
 _config_of_attempt = RunnableRetry._patch_config
 
@@ -94,30 +94,18 @@ def _as_streamed_fallback(method: Any) -> Any:
 
 
 _invoke_parallel, _transform_parallel = RunnableParallel.ainvoke, RunnableParallel._atransform
-#: Stands for each `RunnableParallel` around the running code.
+#: Stands for each `RunnableParallel` or batch around the running code.
 _parallels = ContextVar[tuple[object, ...]]("flotilla.parallels", default=())
 
 
 async def _finishing_tools(mark: object, branches: Awaitable[Any]) -> Any:
     """Outside an agent, nothing else would wait for the tools of the other branches after a failure."""
-    execution, outer = required("a chain"), _parallels.get()
-
-    def steps() -> list[Call]:
-        return [
-            call
-            for number, step in execution.invocations.items()
-            if isinstance(call := execution.calls.get(number), Call)
-            and mark in step.context.get(_parallels, ())
-            and is_of_tool(step)
-            and not (call.done() or (step.retry and step.retry.cancel_with_run))
-        ]
-
+    outer = _parallels.get()
     _parallels.set((*outer, mark))
     try:
         return await branches
     except Exception:
-        while not execution.is_over and (calls := steps()):
-            await asyncio.wait(calls)
+        await finish_tools(lambda step: mark in step.context.get(_parallels, ()) and is_of_tool(step))
         raise
     finally:
         _parallels.set(outer)
@@ -140,12 +128,33 @@ def _transform_branches(*args: Any, **kwargs: Any) -> Any:
     return parts(inner) if in_workflow() and current_agent() is None else inner
 
 
+async def _gather_inputs(limit: int | None, *inputs: Any) -> Any:
+    """Keeps an interrupt until the other inputs of a batch have ended. A resumed node would run beside them."""
+    if not in_workflow():
+        return await gather_with_concurrency(limit, *inputs)
+
+    async def kept(input: Awaitable[Any]) -> Any:
+        try:
+            return await input
+        except GraphInterrupt as raised:
+            interrupts.append(raised)
+
+    interrupts: list[GraphInterrupt] = []
+    batch = gather_with_concurrency(limit, *map(kept, inputs))
+    results = await (_finishing_tools(object(), batch) if current_agent() is None else batch)
+    if interrupts:
+        raise interrupts[0]
+    return results
+
+
 def install() -> None:
     """Sets the hooks."""
     RunnableParallel.ainvoke = _invoke_branches  # type: ignore[method-assign]
     RunnableParallel._atransform = _transform_branches  # type: ignore[method-assign]
     RunnableRetry._patch_config = _config_of_attempt_noted  # type: ignore[method-assign, assignment]
     RunnableWithFallbacks.astream = _as_streamed_fallback(RunnableWithFallbacks.astream)  # type: ignore[method-assign]
+    for module in base, configurable, router:
+        vars(module)["gather_with_concurrency"] = _gather_inputs
     RunnableRetry._abatch = _retry_in_place  # type: ignore[method-assign]
     RunnableWithFallbacks.runnables = property(_alternatives)  # type: ignore[method-assign, assignment]
     for chain in RunnableRetry, RunnableWithFallbacks:
