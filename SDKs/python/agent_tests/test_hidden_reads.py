@@ -1,5 +1,6 @@
 """Calls that read what an earlier call of the same response changes in the context, without naming that member."""
 
+import asyncio
 import contextvars
 import dataclasses
 
@@ -104,3 +105,33 @@ async def test_an_inline_tool_of_langgraph_sees_that_change():
 
     agent = create_agent(chat(), [coupon, charge], context_schema=Cart)
     assert await result_of(ask, "coupon charge") == "Done: set, 80"
+
+
+@pytest.mark.parametrize("has_lock", [False, True])
+@pytest.mark.parametrize("name", ["pydantic-ai", "openai-agents"])
+async def test_an_inline_tool_keeps_its_place_between_the_other_calls(name, has_lock):
+    async def first(ctx) -> str:
+        (ctx.deps if name == "pydantic-ai" else ctx.context)["off"] = 20
+        return "set"
+
+    async def double(ctx) -> str:
+        (ctx.deps if name == "pydantic-ai" else ctx.context)["off"] *= 2
+        return "doubled"
+
+    async def last(ctx) -> int:
+        return (ctx.deps if name == "pydantic-ai" else ctx.context)["off"]
+
+    for each in first, double, last:
+        each.__annotations__["ctx"] = RunContext[dict] if name == "pydantic-ai" else agents.RunContextWrapper[dict]
+
+    async def ask(script):
+        context = {"off": 0} | ({"lock": asyncio.Lock()} if has_lock else {})
+        if name == "pydantic-ai":
+            return (await agent.run(script, deps=context)).output
+        return (await openai_agents.run(agent, script, context=context)).final_output
+
+    if name == "pydantic-ai":
+        agent = typed.shop(Durability(tools={"double": ToolOptions(inline=True)}), tools=[first, double, last])
+    else:
+        agent = runners.shop(tools=[openai_agents.tool(each, inline=each is double) for each in (first, double, last)])
+    assert await result_of(ask, "first double last") == "Done: set, doubled, 40"

@@ -107,3 +107,22 @@ async def test_a_batch_interrupts_only_after_its_other_inputs():
     bank, answers = Bank("langgraph"), []
     assert await bank.ledger_after(flow) == ["debit", "other", "credit"]
     assert answers[0] == ["Done: done", "yes"]
+
+
+async def test_the_other_tasks_of_a_workflow_do_not_continue_while_its_end_waits_for_a_tool():
+    async def repeat():
+        while True:
+            await bank.ask("transfer")
+
+    async def late():
+        await flotilla.sleep(0.1)
+        ledger.append("late")
+
+    async def flow() -> None:
+        tasks.append(asyncio.create_task(repeat()))
+        await bank.other()
+        tasks.append(asyncio.create_task(late()))
+
+    bank, tasks = Bank("pydantic-ai"), []
+    ledger = bank.ledger
+    assert await bank.ledger_after(flow) == ["debit", "other", "credit"]

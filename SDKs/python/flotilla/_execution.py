@@ -65,8 +65,10 @@ class Execution(WorkflowLoop):
     turn_flags = 0
     #: What the adapters of agent frameworks keep for this execution.
     agent_state: dict[object, Any] | None = None
-    #: Gives those adapters the error of the function, or None, before its other tasks are cancelled.
-    before_end: Callable[[Exception | None], Awaitable[None]] | None = None
+    #: Lets those adapters record that the function has failed.
+    before_failure: Callable[[Exception], Awaitable[None]] | None = None
+    #: Tells the tasks of their tools, which the function's end does not interrupt.
+    outlasts_function: Callable[[object], bool] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
     observe_end: Callable[[BaseException | None], None] | None = None
     _grace: Grace | None = None
@@ -308,7 +310,7 @@ class Execution(WorkflowLoop):
         for table in (self.calls, self.invocations, self.queries, self.conditions, self._scopes, self._cancellations):
             table.clear()
         self._main = self._start = self.continuation = self._own_error = self._interruption = None
-        self.handlers = self.observe_end = self.agent_state = self.before_end = self._grace = None
+        self.handlers = self.observe_end = self.agent_state = self.before_failure = self._grace = None
 
     # Calls
 
@@ -700,12 +702,17 @@ class Execution(WorkflowLoop):
         if not self._leftovers:
             leftovers = [branch for branch in self.branches.values() if branch.caller is None]
             self._leftovers = set(leftovers)
-            self.cancel_leftovers(leftovers)
+            self.cancel_leftovers([each for each in leftovers if not self.spares(each)])
         if not self.branches and self._main is not None and not self._is_silent and self._interrupt is None:
             problem = self._report(self._main)
             self._is_silent = True
             if self.observe_end is not None:
                 self.observe_end((self.handlers.failure if self.handlers else None) or problem)
+
+    def spares(self, task: object) -> bool:
+        """Whether the function has ended, and waits for a task without cancelling it."""
+        has_ended = self._leftovers is not None and self.continuation is None
+        return has_ended and self.outlasts_function is not None and self.outlasts_function(task)
 
     def cancel_leftovers(self, tasks: list[Branch]) -> None:
         def needs_cancellation(task: Branch) -> bool:

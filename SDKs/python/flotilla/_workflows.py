@@ -229,14 +229,11 @@ class Workflow(Generic[In, Out]):
     async def _run(self, sent: bytes) -> Out:
         execution = required("a workflow")
         try:
-            output = await self._call(execution, sent)
+            return await self._call(execution, sent)
         except Exception as problem:
-            if execution.before_end is not None and not execution.is_over:
-                await execution.before_end(problem)
+            if execution.before_failure is not None and not execution.is_over:
+                await execution.before_failure(problem)
             raise
-        if execution.before_end is not None and not execution.is_over:
-            await execution.before_end(None)
-        return output
 
     async def _call(self, execution: Execution, sent: bytes) -> Out:
         given = parse(payload := _field_sets.unlisted(sent))

@@ -74,6 +74,7 @@ class _Tool:
         self.name, self.key, self.task = name, key, required("a tool").create_task(run())
         self.origin, self.is_inline, self.caller = origin.get(), is_inline, asyncio.current_task()
         self.is_abandoned = self.is_in_doubt = self.is_interrupted = False
+        required("a tool").outlasts_function = _is_in_plain_tool
 
     def steps(self) -> dict[Call, Invocation]:
         """Returns the open steps that a cancellation of the run would not interrupt either."""
@@ -98,9 +99,18 @@ class _Tool:
         )
 
     def interrupt(self) -> None:
-        if not self.is_interrupted and not self.task.done():
+        if not self.is_interrupted and not self.task.done() and not required("a tool").spares(self.task):
             self.is_interrupted = True
             self.task.cancel_after_cleanup()
+
+
+def _is_in_plain_tool(task: object) -> bool:
+    """Whether a task is that of an agent's tool, and waits for its step."""
+
+    def is_own(step: Invocation) -> bool:
+        return any(tool.task is task and not tool.is_inline for tool in step.context.get(_enclosing_tools, ()))
+
+    return bool(open_steps(is_own))
 
 
 class AgentRun:
@@ -182,8 +192,9 @@ class AgentRun:
         if isinstance(problem, Exception) and not has_timed_out and self._root._error is None:
             self._warn_of_running_tools(problem)
         try:
-            if isinstance(problem, Exception) and is_own_failure(problem):
-                await finish_tools(lambda step: _is_plain_tool(step) and self._encloses(step.context.get(_current)))
+            # `gather` leaves the other agents of a node running.
+            if isinstance(problem, Exception) and is_own_failure(problem) and (nested := open_steps(self._is_nested)):
+                await asyncio.wait(nested)
             while isinstance(problem, Exception | None) and (steps := self._steps()):
                 await asyncio.wait(steps)
         finally:
@@ -202,8 +213,12 @@ class AgentRun:
             if tool.steps():
                 tool.warn_of_lost_result()
 
-    def _encloses(self, run: "AgentRun | None") -> bool:
-        return run is not None and (run._outer is self or self._encloses(run._outer))
+    def _is_nested(self, step: Invocation) -> bool:
+        """Whether a step is that of a tool in a run inside this one."""
+        run = step.context.get(_current)
+        while run is not None and run._outer is not self:
+            run = run._outer
+        return run is not None and is_of_tool(step)
 
     def _steps(self) -> list[Call]:
         return [call for tool in self._tools for call in tool.steps()]
@@ -273,25 +288,16 @@ def is_of_tool(step: Invocation) -> bool:
     return bool(step.context.get(_is_in_lone_tool) or step.context.get(_enclosing_tools))
 
 
-def _is_plain_tool(step: Invocation) -> bool:
-    return is_of_tool(step) and step.name.startswith("tool:")
-
-
-async def finish_tools(selects: Callable[[Invocation], bool] = _is_plain_tool) -> None:
-    """Waits for the steps of agents that the code around them has left running, as `gather` does after a failure."""
+def open_steps(selects: Callable[[Invocation], bool]) -> list[Call]:
+    """Returns the selected ones that a cancellation of the run would not interrupt."""
     execution = required("an agent")
-
-    def steps() -> list[Call]:
-        return [
-            call
-            for number, step in execution.invocations.items()
-            if isinstance(call := execution.calls.get(number), Call)
-            and selects(step)
-            and not (call.done() or (step.retry and step.retry.cancel_with_run))
-        ]
-
-    while not execution.is_over and (calls := steps()):
-        await asyncio.wait(calls)
+    return [
+        call
+        for number, step in execution.invocations.items()
+        if isinstance(call := execution.calls.get(number), Call)
+        and selects(step)
+        and not (call.done() or (step.retry and step.retry.cancel_with_run))
+    ]
 
 
 def enclosing_origin() -> str:

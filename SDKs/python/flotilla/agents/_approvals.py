@@ -76,8 +76,7 @@ async def _decided(call: ToolCall, wanted: str, detail: Any, context: object) ->
         if decision == "ask":
             return await _ask(call.name, call.arguments, call.call_id, detail)
         # A deploy may edit a tool's body, and past calls must keep their order.
-        # An inline tool can reach the context in any way.
-        access.set(detail if decision == "step" else "reads" if decision == "inline" else None)
+        access.set(detail if decision == "step" else None)
         return None
 
 

@@ -30,7 +30,7 @@ from ._agent_runs import UNRECORDED, interrupted, noting, origin, proceed, run_t
 from ._approvals import withdrawable
 from ._captures import watching_captures
 from ._context import Changes, lost
-from ._context_locks import access, await_writers, lock_holders, lock_of
+from ._context_locks import access, await_writers, behind_writers, leave_places, lock_holders, lock_of
 from ._decisions import decisions, loss_of, lost_argument
 from ._equal_requests import check_captures
 from ._errors import CallFailed, original, restore, without_inputs
@@ -362,6 +362,8 @@ async def call_tool(
             # A cancellation then waits for the result, although a framework runs the thread.
             attempt.is_blocking = True
         with watching_captures(call.name, closure, None if options.inline else context), muting(hides_delegates):
+            if options.inline:
+                leave_places()
             result = await body()
         if show and (shown := show(result)):
             text = _text(shown[0])[:_SHOWN_MAX] if shows_data else ""
@@ -404,7 +406,9 @@ async def call_tool(
                     with withdrawable():
                         return await announced()
                 if options.inline:
-                    return await announced()
+                    async with behind_writers(context):
+                        proceed()
+                        return await announced()
                 await check_captures(call.name, digest(identity), closure)
                 with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
                     return await as_step(turn)

@@ -1,7 +1,7 @@
 """Makes the calls take turns that must see each other's changes to a context, which parallel copies would hide."""
 
 import contextlib
-from collections.abc import Collection
+from collections.abc import AsyncIterator, Collection
 from contextvars import ContextVar
 from typing import Any, Literal
 
@@ -10,7 +10,7 @@ from pydantic import BaseModel
 from .._execution import required
 from ._aliases import containers_of
 from ._context import all_members, public_members
-from ._replay import local
+from ._replay import local, settled
 from ._shared_locks import Lock, is_busy, lent, released
 
 #: A list has the names of the asyncio locks that a tool takes.
@@ -22,6 +22,8 @@ lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders
 access: ContextVar[Access] = ContextVar("flotilla.access", default=None)
 #: The turn that the running call has taken before its timeout, and so before the turn of its step.
 outer_turn: ContextVar["ContextLock | None"] = ContextVar("flotilla.outer_turn", default=None)
+#: The turns that an inline call keeps until its body waits.
+_places: ContextVar[tuple["ContextLock", ...]] = ContextVar("flotilla.places", default=())
 _LOCKS = frozenset({"lock", "Lock", "RLock", "Semaphore"})
 _LOCK_PACKAGES = frozenset({"asyncio", "anyio", "threading", "_thread"})
 
@@ -119,9 +121,9 @@ def _queue(use: str, call: object = None) -> list[ContextLock]:
     return local(("context locks", use, () if use == "step" else lock_holders.get(), call), list)
 
 
-def _writers_lock(context: object, use: str, call: object = None) -> ContextLock:
+def _writers_lock(context: object, use: str, call: object = None, *, is_inline: bool = False) -> ContextLock:
     """The contexts of parallel agents may share a lock or a member, such as a budget."""
-    members = filter(_is_mutable, containers_of(public_members(context)) if access.get() else ())
+    members = filter(_is_mutable, containers_of(public_members(context)) if is_inline or access.get() else ())
     return ContextLock(_queue(use), [context, *members, *filter(_is_lock, all_members(context).values())], call)
 
 
@@ -153,3 +155,33 @@ async def await_writers(context: object, use: str = "step") -> bool:
         return False
     async with lock:
         return True
+
+
+@contextlib.asynccontextmanager
+async def behind_writers(context: object, use: str = "step") -> AsyncIterator[None]:
+    """Encloses an inline call without a lock, which can read the context in any way. See `leave_places`."""
+    if context is None or not _queue(use) or not (turn := _writers_lock(context, use, is_inline=True)).locked():
+        yield
+        return
+    outer = _places.get()
+    async with turn:
+        # The hooks after the previous call may change the context too.
+        await settled()
+        _places.set((*outer, turn))
+        try:
+            yield
+        finally:
+            _places.set(outer)
+
+
+def leave_places() -> None:
+    """Precedes the body of an inline call. Later calls start once that waits."""
+
+    async def leave(turns: tuple[ContextLock, ...]) -> None:
+        await settled()
+        for each in turns:
+            await each.__aexit__()
+
+    if turns := _places.get():
+        _places.set(())
+        required("a tool").create_task(leave(turns))

@@ -16,7 +16,7 @@ from .. import _failures
 from .._decoding import parse
 from .._encoding import encode
 from .._execution import required
-from ._agent_runs import STARTED_AT, AgentRun, current_agent, enclosing_origin, finish_tools, origin, own_place, owner
+from ._agent_runs import STARTED_AT, AgentRun, current_agent, enclosing_origin, origin, own_place, owner
 from ._events import ToolCall
 from ._lost_members import Unknown
 from ._replay import count, digest, is_undone, local, retried_failures
@@ -84,7 +84,7 @@ class Decisions:
         self._lock = asyncio.Lock()
         self.latest_response = ""
         self._latest_time, self._unhandled = -math.inf, set[float]()
-        required("an agent").before_end = self._before_end
+        required("an agent").before_failure = self._before_failure
 
     def expect(self, calls: Collection[ToolCall], response_id: str) -> list[OpenCall]:
         """Takes the calls of a response."""
@@ -189,12 +189,7 @@ class Decisions:
         is_redone = (undone or is_later) if recorded.is_of_call else (undone and is_later)
         return not (recorded.is_of_replay or is_redone or await self._next(f"failed:{recorded.time}", False, 0))
 
-    async def _before_end(self, problem: Exception | None) -> None:
-        if problem is not None:
-            await self._mark_failure(problem)
-        await finish_tools()
-
-    async def _mark_failure(self, problem: Exception) -> None:
+    async def _before_failure(self, problem: Exception) -> None:
         """Marks the outcomes that have led to the run's failure, because a fix and a retry may change them."""
         execution = required("an agent")
         # Parallel agents may have failed for the same reason.
@@ -233,6 +228,13 @@ class Decisions:
             recorded = await self._next(key, own, use)
         required("an agent").branch().raise_owed()
         return recorded
+
+    async def await_records(self) -> bool:
+        """Waits for those that other tasks are writing. Returns whether there were any."""
+        if not self._lock.locked():
+            return False
+        async with self._lock:
+            return True
 
     async def _next(self, key: str, own: object, use: int | None = None) -> Any:
         use = count(f"call:{key}") if use is None else use

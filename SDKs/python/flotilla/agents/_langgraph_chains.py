@@ -1,5 +1,6 @@
 """Gives the retries, fallbacks and parallel branches of LangChain the rules of an agent's run."""
 
+import asyncio
 import contextlib
 import functools
 from collections.abc import AsyncIterator, Awaitable, Iterator
@@ -12,8 +13,11 @@ from langchain_core.runnables.utils import gather_with_concurrency
 from langgraph.errors import GraphInterrupt
 from tenacity import RetryError
 
-from .._execution import in_workflow, running
-from ._agent_runs import AgentRun, agent_run, current_agent, finish_tools, is_of_tool, start_over
+from .._attempts import Invocation
+from .._execution import in_workflow, required, running
+from ._agent_runs import AgentRun, agent_run, current_agent, is_of_tool, open_steps, start_over
+from ._decisions import decisions
+from ._replay import settled
 
 _config_of_attempt = RunnableRetry._patch_config
 
@@ -99,13 +103,29 @@ _parallels = ContextVar[tuple[object, ...]]("flotilla.parallels", default=())
 
 
 async def _finishing_tools(mark: object, branches: Awaitable[Any]) -> Any:
-    """Outside an agent, nothing else would wait for the tools of the other branches after a failure."""
-    outer = _parallels.get()
+    """Waits for the other branches' tools after a failure outside an agent, and for their work after an interrupt."""
+    execution, outer = required("a chain"), _parallels.get()
+
+    def is_own(step: Invocation) -> bool:
+        return mark in step.context.get(_parallels, ())
+
     _parallels.set((*outer, mark))
     try:
         return await branches
+    except GraphInterrupt:
+        # The resumed node would run beside them. One that waits for something else may need the answer first.
+        while not execution.is_over:
+            await settled()
+            if calls := open_steps(is_own):
+                await asyncio.wait(calls)
+            elif not await decisions().await_records():
+                break
+        raise
     except Exception:
-        await finish_tools(lambda step: mark in step.context.get(_parallels, ()) and is_of_tool(step))
+        while not execution.is_over and current_agent() is None:
+            if not (calls := open_steps(lambda step: is_own(step) and is_of_tool(step))):
+                break
+            await asyncio.wait(calls)
         raise
     finally:
         _parallels.set(outer)
@@ -129,22 +149,8 @@ def _transform_branches(*args: Any, **kwargs: Any) -> Any:
 
 
 async def _gather_inputs(limit: int | None, *inputs: Any) -> Any:
-    """Keeps an interrupt until the other inputs of a batch have ended. A resumed node would run beside them."""
-    if not in_workflow():
-        return await gather_with_concurrency(limit, *inputs)
-
-    async def kept(input: Awaitable[Any]) -> Any:
-        try:
-            return await input
-        except GraphInterrupt as raised:
-            interrupts.append(raised)
-
-    interrupts: list[GraphInterrupt] = []
-    batch = gather_with_concurrency(limit, *map(kept, inputs))
-    results = await (_finishing_tools(object(), batch) if current_agent() is None else batch)
-    if interrupts:
-        raise interrupts[0]
-    return results
+    batch = gather_with_concurrency(limit, *inputs)
+    return await (_finishing_tools(object(), batch) if in_workflow() else batch)
 
 
 def install() -> None:

@@ -52,7 +52,7 @@ from ._calls import (
     refuse,
 )
 from ._context import own_context
-from ._context_locks import await_writers, lock_of, outer_turn
+from ._context_locks import await_writers, behind_writers, leave_places, lock_of, outer_turn
 from ._events import ToolCall
 from ._left_threads import await_threads
 from ._lost_members import check_result
@@ -75,7 +75,7 @@ _delegating: ContextVar[ToolContext[Any] | None] = ContextVar("flotilla.delegati
 
 async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[Any], arguments: str) -> Any:
     """Delegates and the tools of MCP servers pass here too, before a tool's timeout starts."""
-    queue, running = None, function_tool
+    queue, running, is_inline = None, function_tool, False
     if in_workflow():
         call = ToolCall(context.tool_call_id, function_tool.name, parsed(arguments or "{}"))
         if isinstance(invoker := function_tool.on_invoke_tool, Invoker):
@@ -88,9 +88,10 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
         if isinstance(invoker, Invoker) and invoker.keeps_time and function_tool.timeout_seconds is not None:
             running = copy.copy(function_tool)
             running.on_invoke_tool, running.timeout_seconds = invoker.timing(function_tool.timeout_seconds), None
-        # The wait for the context's lock must not use up a timeout.
-        await await_writers(context.context, "timeout")
+        is_inline = start == "inline"
         if start == "step" or isinstance(invoker, Invoker):
+            # The wait for the context's lock must not use up a timeout.
+            await await_writers(context.context, "timeout")
             queue = lock_of(
                 context.context, (call.name, digest(call.arguments)) if start == "step" else None, "timeout"
             )
@@ -99,7 +100,9 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
     is_guarded.set(bool(function_tool.tool_output_guardrails))
     outer_turn.set(queue if queue and start == "step" else None)
     try:
-        async with queue or contextlib.nullcontext():
+        async with queue or behind_writers(context.context if is_inline else None, "timeout"):
+            if is_inline and not isinstance(function_tool.on_invoke_tool, Invoker):
+                leave_places()
             return await _invoke_function_tool_with_metadata(
                 function_tool=running, context=context, arguments=arguments
             )
