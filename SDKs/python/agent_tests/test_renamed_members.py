@@ -12,6 +12,7 @@ import flotilla
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import openai_agents
+from flotilla.agents._lost_members import unknown_arguments
 from model_server import call_of
 from shops import SHOPS, deploy, deployed, reason_for_pause, result_of
 from test_langgraph import chat
@@ -188,3 +189,10 @@ async def test_unchanged_code_may_use_aliases_failing_properties_and_two_classes
 
     server.replies, shop = [({"content": '{"amount": 300}'}, "stop")] * 3, SHOPS[name](order)
     assert "7" in await result_of(ask, "order")
+
+
+@pytest.mark.parametrize(
+    "schema", [{"anyOf": [{"$ref": "#"}] * 10}, {"properties": 5}, {"$ref": "#/missing/x"}, {"type": ["object"]}, None]
+)
+def test_an_odd_schema_reports_no_lost_argument(schema):
+    assert unknown_arguments({"order": {"id": [1]}}, schema) == []

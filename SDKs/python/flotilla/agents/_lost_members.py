@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import itertools
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -14,6 +15,7 @@ from .._execution import running
 from ._aliases import parts_of
 
 _DEPTH_MAX = 20
+_VARIANTS_MAX = 500
 
 
 def check_result(step: str, recorded: object, restored: object, *, by_alias: bool = True) -> None:
@@ -90,7 +92,8 @@ def _variants(schema: Any, root: Any, depth: int = 0) -> Iterator[dict[str, Any]
 
 
 def _unknown(given: object, schemas: list[Any], root: Any, path: str) -> Iterator[Unknown]:
-    variants = [each for schema in schemas for each in _variants(schema, root)]
+    # A union may refer to itself.
+    variants = [*itertools.islice((each for schema in schemas for each in _variants(schema, root)), _VARIANTS_MAX)]
     if isinstance(given, list) and (items := [each["items"] for each in variants if "items" in each]):
         for each in given:
             yield from _unknown(each, items, root, path)
