@@ -35,7 +35,7 @@ pytestmark = pytest.mark.flotilla
 FIRST, _, LAST = os.environ.get("FLOTILLA_AGENT_SEEDS", "1-2").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 #: In these, a retry changes the order of the calls.
-BATCH_REGRESSIONS = [("openai-agents", seed) for seed in (20, 25, 52, 108)]
+BATCH_REGRESSIONS = [("openai-agents", seed) for seed in (20, 25, 52, 108)] + [("langgraph", 59)]
 DELEGATED = "spend note look"
 TOOLS = ["plain", "look", "note", "spend", "refund", "wait", "delegate"]
 

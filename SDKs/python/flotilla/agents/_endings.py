@@ -18,10 +18,11 @@ from .._execution import required
 from ._agent_runs import AgentRun, current_agent, enclosing_origin, is_own_failure, owner
 from ._aliases import parts_of
 from ._decisions import OpenCall, Outcome, decisions
-from ._replay import count, digest, local
+from ._replay import count, digest, is_undone, local
 from ._subjects import subject_of
 
 _MEANINGS = {"continue": "make another request", "answer": "return an answer", "failure": "fail"}
+_OF_START = "run:"
 _SCALARS = (str, int, float, Decimal, UUID, date, Enum)
 _SUMMARY_DEPTH = 4
 _SUMMARY_PARTS = 20
@@ -80,7 +81,7 @@ class Endings:
         """Starts the current run. The graph around a nested one counts its requests."""
         if (run := current_agent()) is not None and (run is owner() or not is_graph):
             key = digest([name, _summary(input), subject_of(context), enclosing_origin()])
-            self._starts[run] = _Start(name, f"run:{key}:{count(f'run:{key}')}", is_graph)
+            self._starts[run] = _Start(name, f"{_OF_START}{key}:{count(_OF_START + key)}", is_graph)
             run.on_ending = functools.partial(self._end, run)
 
     async def before_request(self, asker: str, *, answers_calls: bool) -> None:
@@ -131,7 +132,10 @@ class Endings:
             recorded, *members = await decisions().fixed(point, [wanted, *own])
             if recorded == wanted:
                 return
-            if await decisions().is_binding(Outcome(*members)):
+            outcome = Outcome(*members)
+            # A retry can put another run with the same input before this one.
+            may_be_others = point.startswith(_OF_START) and is_undone(outcome.time, outcome.retries)
+            if not may_be_others and await decisions().is_binding(outcome):
                 break
         execution.doubt(
             f"a past run of '{name or 'a model'}' would {_MEANINGS[wanted]} where its history has it "
