@@ -347,6 +347,15 @@ def test_a_closed_run_has_no_approvals(node: BlockingNode, page: Browser, verb: 
     assert not page.texts(".approval")
 
 
+def test_the_dialog_that_cancels_a_run_says_so_on_its_button(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.refunds, ["A1"], id="unwanted")
+    visit(page, "unwanted")
+    page.sees("A1", ".approval pre")
+    page.click("Cancel")
+    confirm(page, "Cancel the run")
+    eventually(lambda: run.describe()["status"] == "cancelled")
+
+
 def test_a_request_of_a_handler_is_approved(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.handled_refund, id="handled")
     update = run.start_update(runs.limit, 4100)

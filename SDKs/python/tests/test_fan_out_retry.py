@@ -168,4 +168,7 @@ async def test_a_retry_after_a_bug_keeps_the_cancellation_of_an_at_most_once_ste
             await run.result()
         else:
             assert "charge#0 was cancelled with its branch" in await until_paused(run)
-    assert started.count("charge") == 1
+        assert started.count("charge") == 1
+        if not is_deliberate:
+            await (await run.fork("charge")).result()
+            assert started.count("charge") == 2

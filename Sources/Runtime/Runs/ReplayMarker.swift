@@ -67,7 +67,7 @@ package struct ReplayMarker: Hashable, Sendable {
         /// At a retry, this checkpoint or stream had as many values as the occurrence says. No later call takes one of them.
         /// The value is the position from which the failure's handler may have written them.
         case written
-        /// This value was written between a failure and its retry, and the function no longer writes it there.
+        /// This value lies between a failure and its retry, and no write of the retried function takes it.
         case unrepeated
         /// This step has failed in the cleanup before the run continued as new.
         case uncleaned

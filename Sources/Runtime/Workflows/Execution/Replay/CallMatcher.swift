@@ -75,12 +75,12 @@ struct CallMatcher {
     private var replaced: Set<RecordKey> = []
     /// The times of each retried failure and of its retry.
     private(set) var retries: [(failedAt: Int64, retriedAt: Int64)] = []
-    private(set) var retriedWrites: [ByteText: [RetriedWrites]] = [:]
-    private(set) var lastStepAt = Int64.min
     /// The steps that were recorded between such a failure and its retry, by name and in order.
     private var failedPath: [ByteText: ArraySlice<RecordKey>] = [:]
     /// The fingerprints of the steps that a retry has forgotten and no call has taken.
     private var forgotten: [RecordKey: UInt64] = [:]
+    private(set) var retriedWrites: [ByteText: [RetriedWrites]] = [:]
+    private(set) var lastStepAt = Int64.min
 
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private(set) var takenByPosition:

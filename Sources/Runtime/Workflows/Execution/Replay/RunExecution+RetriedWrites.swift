@@ -5,7 +5,7 @@ import FlotillaValues
 // Between a failure and its retry, the failure's handler and the other branches have written to the same series. After the
 // retry, the handler's writes are missing, and a branch that the failure had cancelled may make new ones at those positions.
 
-/// What a retry has found in a checkpoint or a stream.
+/// The number of values that a checkpoint or a stream had at a retry, with the times of the failure and the retry.
 struct RetriedWrites {
     var count: UInt64
     var failedAt: Int64
