@@ -253,6 +253,29 @@ async def test_a_retry_continues_an_agent_whose_failure_has_ended_the_run(refusi
     caplog.clear()
 
 
+@pytest.mark.parametrize("ask", REFUSALS)
+async def test_a_retry_continues_an_agent_whose_failure_in_a_handler_has_ended_the_run(refusing, caplog):
+    @flotilla.workflow
+    async def flow() -> None:
+        async def answer(_):
+            await refusing(settings["refuses"])
+            done.set()
+
+        done = asyncio.Event()
+        question.handle(answer)
+        await done.wait()
+
+    settings, question = {"refuses": True}, flotilla.Signal("question", str)
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        await (run := await node.start(flow)).signal(question, "")
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        settings["refuses"] = False
+        await run.retry()
+        await run.result(timeout=10)
+    caplog.clear()
+
+
 @pytest.mark.parametrize("ended_early", [False, True])
 async def test_a_run_pauses_if_the_routing_of_a_past_graph_has_changed(ended_early):
     async def body(settings, wait):

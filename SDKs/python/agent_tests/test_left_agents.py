@@ -76,6 +76,23 @@ async def test_the_end_of_a_workflow_lets_the_tool_of_a_running_agent_finish(nam
     assert await bank.ledger_after(flow) == ["debit", "other", "credit"]
 
 
+@pytest.mark.parametrize("is_agent_in_task", [False, True])
+@pytest.mark.parametrize("name", SHOPS)
+async def test_continuing_as_new_lets_the_tool_of_a_running_agent_finish(name, is_agent_in_task):
+    async def start_over():
+        await bank.other()
+        await flotilla.continue_as_new(True)
+
+    async def flow(is_next: bool = False) -> None:
+        if not is_next:
+            first, second = (bank.ask("transfer"), start_over())[:: 1 if is_agent_in_task else -1]
+            tasks.append(asyncio.create_task(first))
+            await second
+
+    bank, tasks = Bank(name), []
+    assert await bank.ledger_after(flow) == ["debit", "other", "credit"]
+
+
 @pytest.mark.parametrize("is_in_node", [False, True])
 async def test_a_batch_fails_only_after_the_tools_of_its_other_inputs(is_in_node):
     @flotilla.step

@@ -16,6 +16,7 @@ from fastmcp.client.transports import StdioTransport
 from langchain.agents import create_agent
 from langchain_core.language_models import FakeListChatModel
 from langchain_core.runnables import RunnableConfig
+from langchain_core.tools import StructuredTool
 from langgraph.config import get_stream_writer
 from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import ToolRuntime
@@ -342,6 +343,18 @@ def test_a_wrapped_tool_keeps_its_options_if_it_is_wrapped_again(wrap):
     assert wrap(wrapped) is wrapped
     with pytest.raises(flotilla.InvalidInput, match="wrapped already"):
         wrap(wrapped, at_most_once=True)
+
+
+async def test_the_metadata_of_a_tool_do_not_decide_whether_it_is_wrapped():
+    def first() -> bool:
+        """Tells where it runs."""
+        return flotilla.in_workflow()
+
+    wrapped, other = tool(first), StructuredTool.from_function(first, name="other")
+    other.metadata, wrapped.metadata = wrapped.metadata, {"team": "billing"}
+    agent = create_agent(graphs.chat(), [wrapped, tool(other, at_most_once=True)])
+    assert await result_of(graphs.output(agent), "first") == "Done: false"
+    assert await result_of(graphs.output(agent), "other") == "Done: false"
 
 
 @pytest.mark.parametrize("wrap", [graphs.output, runners.output])

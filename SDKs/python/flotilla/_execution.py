@@ -65,7 +65,7 @@ class Execution(WorkflowLoop):
     turn_flags = 0
     #: What the adapters of agent frameworks keep for this execution.
     agent_state: dict[object, Any] | None = None
-    #: Lets those adapters record that the function has failed.
+    #: Lets those adapters record that the run fails.
     before_failure: Callable[[Exception], Awaitable[None]] | None = None
     #: Tells the tasks of their tools, which the function's end does not interrupt.
     outlasts_function: Callable[[object], bool] | None = None
@@ -709,9 +709,14 @@ class Execution(WorkflowLoop):
             if self.observe_end is not None:
                 self.observe_end((self.handlers.failure if self.handlers else None) or problem)
 
+    async def announce_failure(self, problem: Exception) -> None:
+        """Precedes an error of the function or of a signal's handler, which fails the run."""
+        if self.before_failure is not None and not self.is_over:
+            await self.before_failure(problem)
+
     def spares(self, task: object) -> bool:
-        """Whether the function has ended, and waits for a task without cancelling it."""
-        has_ended = self._leftovers is not None and self.continuation is None
+        """Whether the function has ended or continues as new, and waits for a task without cancelling it."""
+        has_ended = self._leftovers is not None or self.continuation is not None
         return has_ended and self.outlasts_function is not None and self.outlasts_function(task)
 
     def cancel_leftovers(self, tasks: list[Branch]) -> None:

@@ -135,9 +135,14 @@ class Handlers:
         # The engine delivers no other message while it records the defaults of this one.
         value = await execution.decode(handler.decode, payload, handler.label)
         call = functools.partial(_result, handler, value)
-        if execution.host.interceptors:
-            return await _interceptors.around(execution, "handler", handler.name, call)
-        return await call()
+        try:
+            if execution.host.interceptors:
+                return await _interceptors.around(execution, "handler", handler.name, call)
+            return await call()
+        except Exception as problem:
+            if handler.output is None:
+                await execution.announce_failure(problem)
+            raise
 
     def branch_ended(self, branch: Branch) -> int | None:
         """Reports the outcome of a task, and returns the number of its scope, if it has run a handler."""

@@ -231,8 +231,7 @@ class Workflow(Generic[In, Out]):
         try:
             return await self._call(execution, sent)
         except Exception as problem:
-            if execution.before_failure is not None and not execution.is_over:
-                await execution.before_failure(problem)
+            await execution.announce_failure(problem)
             raise
 
     async def _call(self, execution: Execution, sent: bytes) -> Out:

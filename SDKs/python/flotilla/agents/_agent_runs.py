@@ -121,10 +121,9 @@ class AgentRun:
     wrapper: object = None
     #: Identifies the latest response of its model.
     response_id = ""
-    #: Gets the run's error, or None, after its tools have ended.
-    on_end: Callable[[BaseException | None], Awaitable[None]] | None = None
-    #: Gets the same after that.
-    on_ending: Callable[[BaseException | None], Awaitable[None]] | None = None
+    #: These compare the run's end with the history. They get its error, or None, after its tools have ended.
+    check_calls: Callable[[BaseException | None], Awaitable[None]] | None = None
+    check_ending: Callable[[BaseException | None], Awaitable[None]] | None = None
 
     def __init__(self) -> None:
         self._execution, outer = required("an agent"), _current.get()
@@ -204,7 +203,7 @@ class AgentRun:
                 for tool in tools:
                     tool.interrupt()
                 await asyncio.wait([tool.task for tool in tools])
-        for check in self.on_end, self.on_ending:
+        for check in self.check_calls, self.check_ending:
             if check is not None and isinstance(problem, Exception | None):
                 await check(problem)
 

@@ -94,7 +94,7 @@ class Decisions:
         if (innermost := current_agent()) is not None:
             innermost.response_id = response_id
         if run is not None:
-            run.on_end = functools.partial(self._end, run)
+            run.check_calls = functools.partial(self._end, run)
         return entries
 
     async def decide(self, call: ToolCall, wanted: str, detail: object, context: object) -> list[Any]:

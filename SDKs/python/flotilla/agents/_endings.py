@@ -82,7 +82,7 @@ class Endings:
         if (run := current_agent()) is not None and (run is owner() or not is_graph):
             key = digest([name, _summary(input), subject_of(context), enclosing_origin()])
             self._starts[run] = _Start(name, f"{_OF_START}{key}:{count(_OF_START + key)}", is_graph)
-            run.on_ending = functools.partial(self._end, run)
+            run.check_ending = functools.partial(self._end, run)
 
     async def before_request(self, asker: str, *, answers_calls: bool) -> None:
         """Follows `Decisions.move_on`."""
@@ -108,9 +108,9 @@ class Endings:
         """`is_in_loop` says that the next request of its run would follow from it."""
         if (run := owner()) is not None and (innermost := current_agent()) is not None and (is_in_loop or calls):
             self._last[run].append(_Response(id, asker, innermost if is_in_loop else None, calls))
-            run.on_ending = functools.partial(self._end, run)
+            run.check_ending = functools.partial(self._end, run)
             if is_in_loop and innermost is not run:
-                innermost.on_ending = functools.partial(self._end, innermost, outer=run)
+                innermost.check_ending = functools.partial(self._end, innermost, outer=run)
 
     async def _end(self, run: AgentRun, problem: BaseException | None, outer: AgentRun | None = None) -> None:
         """The code around a nested agent uses its outcome before the `outer` run ends."""

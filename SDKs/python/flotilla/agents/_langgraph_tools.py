@@ -60,14 +60,20 @@ from ._writers import access_of, tool_finders
 _INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 _MCP = ("langchain.mcp", "langchain_mcp_adapters")
 _CHECKPOINTER = "__pregel_checkpointer"
+#: pydantic leaves an attribute with such a name on the class.
+_WRAPPED = "__flotilla_wrapped__"
 
 
 def extended(inner: Any, kind: str, *methods: Callable[..., Any]) -> Any:
     """Copies an object into a subclass, so that it keeps its own methods, such as `with_structured_output`."""
-    base = type(inner)
-    copy = inner.model_copy(update={"metadata": (inner.metadata or {}) | {_langgraph_hooks.DURABLE: kind}})
-    members = {"__module__": base.__module__, "model_config": {"defer_build": True}}
-    subclass = type(base.__name__, (base,), members | {method.__name__: method for method in methods})
+    base, mark = type(inner), {_langgraph_hooks.DURABLE: kind}
+
+    def __setattr__(self: Any, name: str, value: Any) -> None:
+        base.__setattr__(self, name, (value or {}) | mark if name == "metadata" else value)
+
+    copy = inner.model_copy(update={"metadata": (inner.metadata or {}) | mark})
+    members = {"__module__": base.__module__, "model_config": {"defer_build": True}, _WRAPPED: True}
+    subclass = type(base.__name__, (base,), members | {each.__name__: each for each in (*methods, __setattr__)})
     object.__setattr__(copy, "__class__", subclass)
     return copy
 
@@ -138,7 +144,7 @@ def _checking_answers(call: Any, name: str, options: Options) -> Any:
 def durable_tool(options: Options, needs_approval: bool, timeout: Duration | None, inner: Any) -> Any:
     guard_connections()
     inner = inner if isinstance(inner, BaseTool) else tools.tool(inner)
-    if _langgraph_hooks.DURABLE in (inner.metadata or {}):
+    if hasattr(type(inner), _WRAPPED):
         check_no_options(inner.name, options, needs_approval, timeout)
         return inner
     function = getattr(inner, "coroutine", None) or getattr(inner, "func", None)
