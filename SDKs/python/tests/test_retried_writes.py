@@ -183,6 +183,29 @@ async def test_the_token_that_a_branch_has_emitted_after_the_failure_replays():
         assert len(await order.finish(run)) == 2
 
 
+async def test_a_token_does_not_take_the_place_of_one_that_the_handler_has_emitted():
+    async def body(order, ship, pack):
+        async def ask(question):
+            await flotilla.emit([question, (await flotilla.awakeable(question, bool)).token])
+
+        async def packing():
+            await flotilla.shield(pack())
+            await ask("gift")
+
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(packing())
+                group.create_task(ship())
+        except ExceptionGroup:
+            await ask("refund")
+            raise
+
+    order = Order(body)
+    async with node_with(order.workflow) as node:
+        *questions, _ = await order.finish(await order.retried(node))
+    assert [question for question, _ in questions] == ["refund", "gift"]
+
+
 @pytest.mark.parametrize("follows", ["directly", "a new step", "a handler's step"])
 async def test_a_value_does_not_take_the_place_of_one_that_has_reported_a_bug(follows):
     @flotilla.step

@@ -15,8 +15,11 @@ extension Run {
     package var isBaselineOfOperator: Bool { steps[Self.baselineKey]?.value == Array("true".utf8) }
 
     /// Whether a retry has set the latest baseline.
-    package var isBaselineOfRetry: Bool {
-        steps[Self.baselineKey].flatMap { Int64(String(decoding: $0.value, as: UTF8.self)) } != nil
+    package var isBaselineOfRetry: Bool { firstRetriedFailureAt != nil }
+
+    /// The value of a baseline that a retry has set.
+    private var firstRetriedFailureAt: Int64? {
+        steps[Self.baselineKey].flatMap { Int64(String(decoding: $0.value, as: UTF8.self)) }
     }
 
     /// Whether the latest acceptance belongs to the pause at `time`, because the run has made no step in between.
@@ -30,9 +33,7 @@ extension Run {
     }
 
     /// The time before which records count despite the baseline, because only retries have set that.
-    package var checkedUntil: Int64 {
-        steps[Self.baselineKey].map { Int64(String(decoding: $0.value, as: UTF8.self)) ?? .min } ?? .max
-    }
+    package var checkedUntil: Int64 { steps[Self.baselineKey] == nil ? .max : firstRetriedFailureAt ?? .min }
 
     static let droppedRecordsName = ByteText(InnerKey.text("dropped records"))
 
@@ -83,9 +84,10 @@ extension Run {
     /// - Parameter time: nil for an error of the function's own, which may precede the last values of each stream.
     mutating func markWrites(afterFailureAt time: Int64?, _ context: ApplyContext) {
         guard context.featureLevel >= FeatureLevel.release4, checkpoints.count > 0 else { return }
-        let end = time ?? lastOutcomeAt(before: .max)
+        let outcomes = OutcomeTimes(of: self)
+        let end = time ?? outcomes.last(before: .max)
         for (name, latest) in checkpoints.sorted() {
-            let start = time == nil && StreamKey.isStream(name) ? lastOutcomeAt(before: latest.recordedAt) : end
+            let start = time == nil && StreamKey.isStream(name) ? outcomes.last(before: latest.recordedAt) : end
             let marker = ReplayMarker(.written, RecordKey(.step, StepKey(name.text, latest.count)))
             guard latest.recordedAt > start, steps[marker.key] == nil else { continue }
             record(Array("\(start)".utf8), as: marker.key, context)

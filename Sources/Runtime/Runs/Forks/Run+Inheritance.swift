@@ -51,17 +51,6 @@ extension Run {
         return first
     }
 
-    /// The time of the latest outcome before a moment that may have let the function continue.
-    func lastOutcomeAt(before moment: Int64) -> Int64 {
-        var latest = Int64.min
-        func note(_ time: Int64?) { if let time, time < moment { latest = max(latest, time) } }
-        steps.visit { if !$0.isReplayState, !$0.isNote { note($1.recordedAt) } }
-        attempts.visit { note($1.failedAt) }
-        timers.visit { note($1.firedAt) }
-        messages?.asks.visit { if messages?.isAnswer($0, awaitedFrom: moment) != true { note($1.recordedAt) } }
-        return latest
-    }
-
     /// Gives the open timeouts their whole time again, as a retry does. Otherwise they would expire at once.
     mutating func restartTimeouts(of source: Run, _ context: ApplyContext) {
         for (key, timer) in timers.sorted()

@@ -117,7 +117,7 @@ extension ForkRun: ReplicatedOperation {
                 let startedAt =
                     source.attempts[origin.step]?.startedAt ?? (source.steps[origin.step]?.recordedAt ?? moment)
                     &- (source.steps[origin.step]?.effort.duration ?? 0)
-                let step = max(run.lastOutcomeAt(before: moment), archivedAt)..<moment
+                let step = max(OutcomeTimes(of: run).last(before: moment), archivedAt)..<moment
                 run.messages?.dropAnswers(after: startedAt, during: step, toAwakeablesAfter: lastStepAt)
                 run.messages?.inheritAnswers(from: messages, before: moment, lastStepAt: lastStepAt)
             }
@@ -266,9 +266,9 @@ extension Run {
 }
 
 extension RunMessages {
-    /// Whether a wait has got the answer to an awakeable, and the function first asked for that at or after a moment.
-    func isAnswer(_ ask: StepKey, awaitedFrom moment: Int64) -> Bool {
-        Mailbox(ask.name)?.kind == .awakeable && messages[StepKey(ask.name.text, 0)]?.takenAt ?? .min >= moment
+    /// Returns when the function first got the answer, if a wait is for an awakeable.
+    func answerTakenAt(_ ask: StepKey) -> Int64? {
+        Mailbox(ask.name)?.kind == .awakeable ? messages[StepKey(ask.name.text, 0)]?.takenAt : nil
     }
 
     /// Removes the answers that came during the repeated step, if no inherited step can have sent their tokens.
@@ -279,7 +279,7 @@ extension RunMessages {
         after start: Int64, during step: Range<Int64>, toAwakeablesAfter lastStepAt: Int64
     ) {
         let late = asks.members.filter { key, ask in
-            let isAwaitedLater = isAnswer(key, awaitedFrom: step.upperBound)
+            let isAwaitedLater = answerTakenAt(key) ?? .min >= step.upperBound
             return (ask.recordedAt > start || isAwaitedLater && step.contains(ask.recordedAt))
                 && Mailbox(key.name)?.awakeable.flatMap { awakeables[$0] }?.createdAt ?? .min > lastStepAt
         }

@@ -62,11 +62,17 @@ extension RunExecution {
     func takes(_ stored: [UInt8], at slot: StepKey, for bytes: [UInt8], _ match: WriteMatch) throws -> Bool {
         guard match == .byValue, !stored.isEmpty, stored != bytes else { return match != .never }
         if StreamRecord.kind(of: stored) == nil, StreamRecord.kind(of: bytes) == nil {
-            let values = [try readable(stored), try readable(bytes)]
-            // A token changes when its run moves, and an exported history lacks its secret.
-            if values[0] == values[1] || values.allSatisfy({ $0.contains(AwakeableToken.prefix.utf8) }) { return true }
+            if try Self.withoutTokens(readable(stored)) == Self.withoutTokens(readable(bytes)) { return true }
         }
         record(ReplayMarker(.unrepeated, RecordKey(.step, slot)))
         return false
+    }
+
+    /// A token changes when its run moves. An exported history lacks its secret, or has it masked.
+    private static func withoutTokens(_ value: [UInt8]) -> [UInt8] {
+        guard value.contains(AwakeableToken.prefix.utf8) else { return value }
+        var masked = value
+        AwakeableToken.mask(in: &masked)
+        return masked.filter { $0 != UInt8(ascii: "*") }
     }
 }
