@@ -30,7 +30,8 @@ from flotilla.agents import ApprovalRequest, answer, events
 from flotilla.pydantic_ai import Durability, ToolOptions
 from shops import SHOPS
 
-pytestmark = pytest.mark.flotilla
+# The OpenAI Agents SDK leaves this coroutine if its caller is cancelled as a turn starts, also outside a workflow.
+pytestmark = [pytest.mark.flotilla, pytest.mark.filterwarnings("ignore:coroutine 'run_single_turn' was never awaited")]
 
 FIRST, _, LAST = os.environ.get("FLOTILLA_AGENT_SEEDS", "1-2").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)

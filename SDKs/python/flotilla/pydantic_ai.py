@@ -47,9 +47,10 @@ from .agents._agent_runs import agent_run, current_agent
 from .agents._approvals import approve
 from .agents._calls import Options, as_plain_call, check_plain_call, record, refuse
 from .agents._connections import guard_connections
-from .agents._context import own_context, unchangeable
+from .agents._context import own_context
 from .agents._decisions import decisions
 from .agents._endings import endings
+from .agents._members import unchangeable
 from .agents._outputs import with_defaults
 from .agents._pydantic_backend import Backend, Denied, call_of, identity_of
 from .agents._pydantic_outputs import Processing, output_functions, processing

@@ -77,15 +77,7 @@ class _Tool:
         required("a tool").outlasts_function = _is_in_plain_tool
 
     def steps(self) -> dict[Call, Invocation]:
-        """Returns the open steps that a cancellation of the run would not interrupt either."""
-        execution = required("a tool")
-        return {
-            call: step
-            for number, step in execution.invocations.items()
-            if isinstance(call := execution.calls.get(number), Call)
-            and self in step.context.get(_enclosing_tools, ())
-            and not (step.retry and step.retry.cancel_with_run)
-        }
+        return open_steps(lambda step: self in step.context.get(_enclosing_tools, ()))
 
     def abandon(self) -> None:
         self.is_abandoned = True
@@ -287,16 +279,16 @@ def is_of_tool(step: Invocation) -> bool:
     return bool(step.context.get(_is_in_lone_tool) or step.context.get(_enclosing_tools))
 
 
-def open_steps(selects: Callable[[Invocation], bool]) -> list[Call]:
+def open_steps(selects: Callable[[Invocation], bool]) -> dict[Call, Invocation]:
     """Returns the selected ones that a cancellation of the run would not interrupt."""
     execution = required("an agent")
-    return [
-        call
+    return {
+        call: step
         for number, step in execution.invocations.items()
         if isinstance(call := execution.calls.get(number), Call)
         and selects(step)
         and not (call.done() or (step.retry and step.retry.cancel_with_run))
-    ]
+    }
 
 
 def enclosing_origin() -> str:

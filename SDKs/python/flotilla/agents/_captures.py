@@ -11,7 +11,7 @@ from enum import Enum
 from typing import Any
 
 from .._encoding import warn
-from ._context import encoded_members, is_client, public_members
+from ._members import encoded_members, is_client, public_members
 from ._outlines import outline, state_of
 
 _PLAIN = (list, tuple, dict, set, str, int, float, Decimal, date, Enum, type(None))

@@ -5,30 +5,28 @@ Each attempt gets a copy. Only recorded changes reach the workflow's object, so 
 
 import collections
 import contextlib
-import copy
 import functools
-import inspect
 import itertools
 import typing
 from collections.abc import Callable
 from contextvars import ContextVar, copy_context
 from enum import Enum
-from types import SimpleNamespace
 from typing import Any
 
 from pydantic import BaseModel
 
 from .._decoding import convert, decoder, parse
 from .._differences import walk
-from .._encoding import encode, warn
-from .._equal_values import SCALARS, lost_behaviour
+from .._encoding import warn
+from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases, attributes_of, copied, parts_of
+from ._aliases import Aliases
 from ._bases import lost_path, note_change, on_current_base, relative_to, undone
 from ._globals import global_members
 from ._held_objects import check_rows, warn_of_holders
 from ._helpers import rebound, refers_to, release_copies
+from ._members import all_members, assign, copy_of, encoded_members, is_client, public_members
 from ._merges import MISSING, Merge, Plan, conflict
 from ._outlines import exact_data, is_opaque, outline, plain_objects
 from ._replay import local, retried_failures
@@ -39,29 +37,6 @@ from ._untyped import behaves_alike, from_classes, with_classes
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
 #: Gets the members that the steps of the running call change, with their former JSON.
 changed_members: ContextVar[dict[str, bytes | None] | None] = ContextVar("flotilla.changed_members", default=None)
-
-
-def public_members(context: Any) -> dict[Any, Any]:
-    """Returns the items or the attributes that a change can be recorded for."""
-    if isinstance(context, list | set | dict | collections.deque):
-        return dict(context) if isinstance(context, dict) else {"items": context}
-    if isinstance(context, tuple):
-        return dict(zip(getattr(context, "_fields", map(str, range(len(context)))), context, strict=True))
-    return {name: item for name, item in attributes_of(context).items() if not name.startswith("_")}
-
-
-def all_members(context: Any) -> dict[Any, Any]:
-    """Returns the private members too."""
-    return public_members(context) | attributes_of(context)
-
-
-def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
-    """Returns the JSON of those members that have any."""
-    encoded = {}
-    for name, item in members.items():
-        with contextlib.suppress(Unencodable):
-            encoded[name] = encode(item)
-    return encoded
 
 
 def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> dict[str, str]:
@@ -81,29 +56,6 @@ def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> d
     return data
 
 
-def _assign(context: Any, name: str, value: object) -> None:
-    holder = context
-    if isinstance(context, tuple | collections.deque):
-        # Other containers are filled in place.
-        if isinstance(old := public_members(context)[name], collections.deque) and old is not value:
-            old.clear()
-            old.extend(typing.cast(Any, value))
-        return
-    if isinstance(context, BaseModel) and name not in vars(context):
-        holder = context.__pydantic_private__ if name.startswith("_") else context.model_extra
-        holder = vars(context) if holder is None or name in type(context).model_fields else holder
-    if isinstance(holder, dict):
-        if value is MISSING:
-            holder.pop(name, None)
-        else:
-            holder[name] = value
-    elif value is MISSING:
-        with contextlib.suppress(AttributeError):
-            object.__delattr__(context, name)
-    elif not isinstance(context, list | set):
-        object.__setattr__(context, name, value)
-
-
 def _moved_keys(before: dict[Any, Any], after: dict[Any, Any]) -> list[Any]:
     """Returns the keys to insert again at the end of a dict, if those of `before` have lost their places."""
     former = iter(before)
@@ -114,45 +66,6 @@ def _moved_keys(before: dict[Any, Any], after: dict[Any, Any]) -> list[Any]:
 def _set_fields(context: object) -> set[str]:
     """Returns those that a model's `exclude_unset` keeps."""
     return context.model_fields_set if isinstance(context, BaseModel) else set()
-
-
-def is_client(context: object) -> bool:
-    """Whether a context owns a resource, which a copy would close or open again."""
-    members = set(dir(type(context)))
-    can_close = members & {"close", "aclose"} and members & {"__enter__", "__aenter__"}
-    return "__del__" in members or bool(can_close and parts_of(context) is None)
-
-
-def _copy(context: Any, names: list[str], has_others: bool = False) -> Any:
-    """Copies a context and the named members. A context that is itself a client is shared."""
-    members = public_members(context)
-    if isinstance(context, list | set | collections.deque):
-        return copied(context, {}) if names else context
-    if isinstance(context, tuple):
-        shared: dict[int, Any] = {}
-        items = [copied(item, shared) if name in names else item for name, item in members.items()]
-        return tuple.__new__(type(context), items)
-    defaults = [name for name, item in vars(type(context)).items() if type(item) in SCALARS]
-    has_fields = any(not name.startswith("_") for name in [*inspect.get_annotations(type(context)), *defaults])
-    is_blank = not all_members(context) and (has_fields or type(context) is SimpleNamespace)
-    if is_client(context) or not (names or has_others or is_blank or isinstance(context, dict)):
-        return context
-    try:
-        own = copy.copy(context)
-    except (TypeError, copy.Error, RecursionError):
-        return context
-    if own is context:
-        return context
-    memo: dict[int, Any] = {id(context): own}
-    for name in names:
-        _assign(own, name, copied(members[name], memo))
-    # An alias or a bound method would change the original.
-    for name, item in all_members(context).items():
-        if id(item) in memo:
-            _assign(own, name, memo[id(item)])
-        elif inspect.isroutine(item) and id(owner := getattr(item, "__self__", None)) in memo:
-            _assign(own, name, getattr(memo[id(owner)], item.__name__, item))
-    return own
 
 
 def _decoded(context: object, name: str, plain: Any) -> Any:
@@ -194,7 +107,7 @@ class Changes:
         return encoded_members({k: v for k, v in members.items() if self._globals.get(k, MISSING) is not v})
 
     def _copy(self, context: Any) -> Any:
-        return _copy(context, self._names, bool(self._globals))
+        return copy_of(context, self._names, bool(self._globals))
 
     def _aliases_of(self, context: object) -> Aliases:
         members = public_members(context)
@@ -207,7 +120,7 @@ class Changes:
             if name not in self._names and refers_to(item, copies) and not is_client(item):
                 with contextlib.suppress(TypeError, AttributeError):
                     members[name] = rebound(item, copies)
-                    _assign(own, name, members[name])
+                    assign(own, name, members[name])
                     helpers.append(item)
         return tuple.__new__(type(own), members.values()) if helpers and isinstance(own, tuple) else own, helpers
 
@@ -354,8 +267,8 @@ class Changes:
         self.applied = changes
         for name, plan in plans.items():
             if "isLast" in changes[name]:
-                _assign(self._context, name, MISSING)
-            _assign(self._context, name, merged := plan())
+                assign(self._context, name, MISSING)
+            assign(self._context, name, merged := plan())
             note_change(merged, changes[name])
             self._versions[name] += 1
             if "isSet" in changes[name]:
@@ -369,25 +282,8 @@ class Changes:
         sides, doubts = [*map(public_members, (self._base, applied._base, self._context))], list[str]()
         for name in self.applied:
             before, after, current = (each.get(name, MISSING) for each in sides)
-            _assign(self._context, name, undone(name, before, after, current, doubts))
+            assign(self._context, name, undone(name, before, after, current, doubts))
         return doubts
-
-
-def unchangeable(value: Any, name: str, remedy: str) -> tuple[Any, Callable[[], None]]:
-    """In a step: returns a copy whose changes are not recorded, and a function that refuses them."""
-    before = encoded_members(public_members(value))
-    own = _copy(value, list(before))
-    exact = {member: exact_data(item) for member, item in public_members(own).items() if member in before}
-
-    def check() -> None:
-        after = {} if own is value else encoded_members(members := public_members(own))
-        for member in () if own is value else before | after:
-            if isinstance(getattr(type(own), str(member), None), functools.cached_property):
-                continue
-            if before.get(member) != after.get(member) or exact[member] != exact_data(members[member]):
-                raise WrongState(f"a step has changed {member!r} of {name}, which a replay would lack; {remedy}")
-
-    return own, check
 
 
 def lost() -> dict[str, Any]:

@@ -9,7 +9,7 @@ from pydantic import BaseModel
 
 from .._execution import required
 from ._aliases import containers_of
-from ._context import all_members, public_members
+from ._members import all_members, public_members
 from ._replay import local, settled
 from ._shared_locks import Lock, is_busy, lent, released
 

@@ -15,8 +15,8 @@ from .._execution import required
 from ._agent_runs import current_agent
 from ._aliases import parts_of
 from ._captures import captured
-from ._context import encoded_members, public_members
 from ._decisions import decisions
+from ._members import encoded_members, public_members
 from ._replay import digest, is_undone, local, retried_failures
 from ._subjects import HINT_DIGITS, HINTS_MAX, SECRET, scalars_of, warn_of_context
 

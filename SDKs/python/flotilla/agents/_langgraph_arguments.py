@@ -9,7 +9,7 @@ from .._differences import walk
 from .._encoding import warn
 from ..errors import WrongState
 from ._aliases import copied
-from ._context import unchangeable
+from ._members import unchangeable
 
 
 def without_message_ids(plain: object) -> object:

@@ -23,9 +23,9 @@ from pydantic import BaseModel
 
 from .._differences import walk
 from ._aliases import parts_of
-from ._context import all_members, is_client
 from ._langgraph_inputs import has_messages, words_of
 from ._langgraph_repeats import node_input
+from ._members import all_members, is_client
 from ._outlines import is_opaque
 from ._replay import digest, local
 

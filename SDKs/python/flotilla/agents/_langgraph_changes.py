@@ -7,8 +7,9 @@ from typing import Any
 from ..errors import WrongState
 from ._agent_runs import noting
 from ._captures import captured
-from ._context import changed_members, encoded_members, public_members
+from ._context import changed_members
 from ._langgraph_repeats import run_of
+from ._members import encoded_members, public_members
 from ._replay import local
 
 

@@ -13,8 +13,8 @@ from langgraph.prebuilt import ToolRuntime
 from .._decoding import parse
 from .._encoding import encode, warn
 from ._aliases import parts_of
-from ._context import encoded_members, public_members
 from ._langgraph_arguments import without_message_ids
+from ._members import encoded_members, public_members
 from ._replay import digest, local
 
 #: The hashes of values, by their source and their key. That of a conversation follows its length.

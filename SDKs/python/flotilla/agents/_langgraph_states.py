@@ -18,8 +18,8 @@ from .._equal_values import SCALARS
 from ..errors import WrongState
 from ._agent_runs import noting
 from ._aliases import Aliases, attributes_of, containers_of, copied, fill, parts_of
-from ._context import encoded_members, is_client, public_members
 from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
+from ._members import encoded_members, is_client, public_members
 from ._merges import Merge
 from ._outlines import is_opaque, outline
 from ._replay import local

@@ -34,7 +34,7 @@ from ._calls import (
     refuse_in_step,
 )
 from ._connections import guard_connections
-from ._context import encoded_members, own_context, unchangeable
+from ._context import own_context
 from ._decisions import decisions
 from ._equal_requests import place_of
 from ._events import ApprovalAnswer, ToolCall, with_sorted_sets, without_iterators
@@ -51,6 +51,7 @@ from ._langgraph_results import class_name, dump, load, shown_of
 from ._langgraph_states import GivenState, StateCopies
 from ._langgraph_streams import is_hidden
 from ._mcp_errors import check_answered
+from ._members import encoded_members, unchangeable
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
 from ._replay import digest
 from ._subjects import SECRET, subject_of
@@ -66,7 +67,8 @@ _WRAPPED = "__flotilla_wrapped__"
 
 def extended(inner: Any, kind: str, *methods: Callable[..., Any]) -> Any:
     """Copies an object into a subclass, so that it keeps its own methods, such as `with_structured_output`."""
-    base, mark = type(inner), {_langgraph_hooks.DURABLE: kind}
+    base: Any = type(inner)
+    mark = {_langgraph_hooks.DURABLE: kind}
 
     def __setattr__(self: Any, name: str, value: Any) -> None:
         base.__setattr__(self, name, (value or {}) | mark if name == "metadata" else value)

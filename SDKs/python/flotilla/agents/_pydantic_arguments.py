@@ -18,7 +18,7 @@ from .._differences import walk
 from .._encoding import warn
 from .._execution import in_workflow
 from ._calls import is_in_agent_step
-from ._context import unchangeable
+from ._members import unchangeable
 
 _FRAMEWORKS = ("pydantic_ai.", "flotilla.")
 _HOOKS = ("after_tool_validate", "before_tool_execute", "wrap_tool_execute")

@@ -24,11 +24,11 @@ from ._agent_runs import await_callers, current_agent, enclosing_origin, finishi
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import Body, Options, call_tool, check_plain_call, ending_step, is_in_agent_step, record, refuse
-from ._context import encoded_members
 from ._context_locks import Access
 from ._equal_requests import occasion
 from ._events import ToolCall
 from ._left_threads import await_threads
+from ._members import encoded_members
 from ._model_requests import request_model
 from ._outputs import argument_defaults, restored
 from ._pydantic_arguments import raw_call

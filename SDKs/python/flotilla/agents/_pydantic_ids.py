@@ -6,8 +6,8 @@ from typing import Any
 
 from .._execution import required
 from ._agent_runs import enclosing_origin
-from ._context import encoded_members, public_members
 from ._decisions import decisions
+from ._members import encoded_members, public_members
 from ._replay import count, digest, local, retried_failures, stable_id
 
 

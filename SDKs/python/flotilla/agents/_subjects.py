@@ -8,7 +8,7 @@ from uuid import UUID
 from .._decoding import parse
 from .._encoding import warn
 from .._execution import required
-from ._context import all_members, encoded_members, is_client, public_members
+from ._members import all_members, encoded_members, is_client, public_members
 from ._replay import digest
 
 #: Matches the members that may identify something.

@@ -19,9 +19,9 @@ from typing import Any
 from .._guard import allow_io
 from .._steps import Step
 from ._aliases import attributes_of, containers_of, parts_of
-from ._context import all_members, encoded_members, public_members
 from ._context_locks import Access
 from ._helpers import refers_to
+from ._members import all_members, encoded_members, public_members
 from ._shared_locks import Lock
 
 #: The attributes under which the frameworks pass a context.
