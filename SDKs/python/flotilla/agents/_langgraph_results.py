@@ -2,12 +2,16 @@
 
 import base64
 import contextlib
+import sys
 from collections.abc import Callable, Iterator
+from dataclasses import is_dataclass
+from enum import Enum
 from typing import Any
 
 import ormsgpack
 from langchain_core.messages import ToolMessage, message_to_dict, messages_from_dict
-from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
+from langgraph.checkpoint.serde import _msgpack
+from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer, _create_msgpack_ext_hook
 from langgraph.types import Command
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
@@ -19,7 +23,18 @@ from ._calls import refuse
 from ._langgraph_messages import replaced
 from ._set_fields import lost_set_fields, with_set_fields
 
-_SERIALIZER = JsonPlusSerializer()
+
+class _AllowedClasses:
+    """LangGraph's strict mode allows the classes of a graph's state. A tool does not know its graph."""
+
+    def __contains__(self, key: tuple[str, str]) -> bool:
+        kind = getattr(sys.modules.get(key[0]), key[1], None)
+        is_data = isinstance(kind, type) and (issubclass(kind, BaseModel | Enum | tuple) or is_dataclass(kind))
+        return is_data or not _msgpack.STRICT_MSGPACK_ENABLED
+
+
+_ALLOWED: Any = _AllowedClasses()
+_SERIALIZER = JsonPlusSerializer(__unpack_ext_hook__=_create_msgpack_ext_hook(_ALLOWED))
 
 
 def class_name(value: object) -> str:

@@ -1,0 +1,59 @@
+"""The results of tools with `LANGGRAPH_STRICT_MSGPACK`."""
+
+import dataclasses
+import enum
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from langgraph.checkpoint.serde import _msgpack
+from langgraph.types import Command
+from pydantic import BaseModel
+
+import flotilla
+from flotilla.agents._langgraph_results import dump, load
+
+
+class Cabin(enum.Enum):
+    FIRST = 1
+
+
+@dataclasses.dataclass
+class Seat:
+    cabin: Cabin
+
+
+class Booking(BaseModel):
+    seat: Seat
+
+
+def round_trip():
+    command = Command(update={"booking": Booking(seat=Seat(Cabin.FIRST))})
+    assert load(dump(command)).update == command.update
+
+
+def test_a_command_keeps_the_data_classes_of_the_application():
+    script = f"import sys; sys.path.append({str(Path(__file__).parent)!r}); import {__name__} as it; it.round_trip()"
+    setting = "import os; os.environ['LANGGRAPH_STRICT_MSGPACK'] = 'true'; "
+    result = subprocess.run([sys.executable, "-c", setting + script], capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stderr) == (0, "")
+
+
+class Record:
+    """LangGraph calls the class of whatever looks like a named tuple."""
+
+    def _asdict(self):
+        return {}
+
+    def __eq__(self, other):
+        return type(other) is Record
+
+    __hash__ = None
+
+
+def test_a_record_can_call_no_other_class(monkeypatch):
+    assert load(dump(Command(update={"record": Record()}))).update == {"record": Record()}
+    monkeypatch.setattr(_msgpack, "STRICT_MSGPACK_ENABLED", True)
+    with pytest.raises(flotilla.Unencodable):
+        dump(Command(update={"record": Record()}))
