@@ -164,6 +164,8 @@ class Branch(asyncio.Task[Any]):
     #: The position of this task among its parent's tasks, followed by those of its nearest ancestors.
     places: tuple[int, ...] = ()
     children = 0
+    #: How many ancestors it has.
+    depth = 0
     #: The task has been told that the run is cancelled, so its calls are cleanup.
     has_heard = False
     #: The number of the task that has got the exception for that: this one or an ancestor.
@@ -579,6 +581,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             branch.hearer = parent.hearer
             branch.path = (*parent.path, branch.number)[:8]
             branch.places, parent.children = (parent.children, *parent.places)[:8], parent.children + 1
+            branch.depth = parent.depth + 1
             branch.cleaner = parent if _is_run_cancelled(sys.exception()) else parent.cleaner
             branch.cause = self.cause_of_calls(parent)
             branch.cleans_for = parent.cleans_for or (parent if self.is_in_cleanup() else None)

@@ -172,7 +172,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
             except ValueError as error:
                 raise Unencodable(f"the answer of a model cannot be recorded: {error}") from None
 
-        async def start(config: object) -> Any:
+        async def start() -> Any:
             answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
             own, schemas = ensure_config(), _schemas(kwargs.get("tools"))
             context, given = _langgraph_tools.context_of(own), _langgraph_tools.settings_of(own)

@@ -33,7 +33,7 @@ from langgraph.types import Command
 from .. import _attempts, _loop
 from .._execution import in_workflow, running
 from ..errors import WrongState
-from . import _langgraph_chains, _langgraph_sends
+from . import _langgraph_chains, _langgraph_numbers, _langgraph_sends
 from ._agent_runs import AgentRun, ends_agent, proceed
 from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
@@ -42,6 +42,7 @@ from ._langgraph_answers import answers_of
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids, thread_of
 from ._langgraph_nodes import check_end, has_idle_timeout, note_start
+from ._langgraph_numbers import next_number, number_of_graph, numbers_of
 from ._langgraph_repeats import (
     RUNTIME,
     SCRATCHPAD,
@@ -189,7 +190,7 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
 def _in_node(config: Any, input: object) -> Iterator[None]:
     outer, holders, given = running_node.get(), enclosing_requests.get(), node_input.get()
     asking: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
-    started = None
+    numbering, started = asking, None
     if in_workflow() and config and "configurable" in config and (run := run_of(config)):
         running_node.set(config)
         if (own := requests_of(config).setdefault(run.task_id, Requests())) not in holders:
@@ -197,10 +198,11 @@ def _in_node(config: Any, input: object) -> Iterator[None]:
         if SCRATCHPAD in config["configurable"] and (outer is None or run_of(outer) is not run):
             note_start(started := run)
             node_input.set(input)
+            numbering = numbers_of(run).running(run, config["configurable"][SCRATCHPAD])
             answers_of(run.task_id).attach(config["configurable"])
             asking = answers_of(run.task_id).asking_as(None)
     try:
-        with asking:
+        with asking, numbering:
             yield
         if started is not None:
             check_end(started)
@@ -289,11 +291,12 @@ async def _back_off(seconds: float) -> None:
 
 
 def _as_streamed_agent_run(method: Any) -> Any:
-    async def parts(inner: Any, name: str, input: object, context: object) -> AsyncIterator[Any]:
+    async def parts(inner: Any, name: str, input: object, context: object, draw: Any) -> AsyncIterator[Any]:
         before, caller, names = outer_nodes.get(), node_of(ensure_config()), graph_names.get()
         async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
             with run.entered():
                 endings().begin(name, input, context, is_graph=True)
+            next_number.set(await draw())
             while True:
                 # A generator shares its reader's context, and the reader's own calls are no part of the run.
                 with run.entered():
@@ -318,7 +321,8 @@ def _as_streamed_agent_run(method: Any) -> Any:
         # A resumption has no input of its own.
         thread = str(((config or {}).get("configurable") or {}).get("thread_id"))
         given = thread if input is None or isinstance(input, Command) else input
-        return parts(inner, graph.get_name(), given, kwargs.get("context"))
+        draw = functools.partial(number_of_graph, graph, input, config)
+        return parts(inner, graph.get_name(), given, kwargs.get("context"), draw)
 
     return stream
 
@@ -365,6 +369,7 @@ def install() -> None:
     Pregel.abulk_update_state = _update_seeded  # type: ignore[method-assign]
     vars(importlib.import_module("langgraph.pregel._loop"))["prepare_node_error_handler_task"] = _prepare_own_handler
     _langgraph_chains.install()
+    _langgraph_numbers.install()
     _langgraph_sends.install()
     vars(_retry).update(_should_retry_on=_should_retry_checked, time=_Overlay(time, monotonic=_monotonic))
     vars(_retry).update(_reset_interrupt_counter=_prepare_retry_checked, _arun_with_timeout=_run_timed_noted)

@@ -22,7 +22,7 @@ _Data = dict[tuple[str, object], object]
 
 _ALL = frozenset({"state", "context", "config"})
 #: LangGraph counts these again when it resumes.
-_MANAGED = ("remaining_steps", "is_last_step")
+MANAGED = ("remaining_steps", "is_last_step")
 _MESSAGES_MAX = 4
 
 
@@ -51,7 +51,7 @@ def words_of(code: Any) -> set[object]:
 
 
 def _data(source: str, members: dict[Any, Any]) -> _Data:
-    kept = {key: item for key, item in members.items() if key not in _MANAGED and not has_messages(item)}
+    kept = {key: item for key, item in members.items() if key not in MANAGED and not has_messages(item)}
     data: _Data = {(source, key): hash(item) for key, item in encoded_members(kept).items()}
     return data | {(source, key): (len(item), _latest(item)) for key, item in members.items() if has_messages(item)}
 

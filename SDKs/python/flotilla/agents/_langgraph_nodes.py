@@ -4,7 +4,6 @@ import asyncio
 import bisect
 import collections
 import dataclasses
-import functools
 import itertools
 import sys
 from collections.abc import Awaitable, Callable
@@ -24,13 +23,11 @@ from ._langgraph_order import Position, Progress, refuse_equal, warn_of_mixed, w
 from ._langgraph_repeats import SCRATCHPAD, failed_tasks, interrupted_tasks, node_of, run_of, running_node
 from ._replay import YIELDS_MAX, count, local
 
-_COUNTERS = ("call_counter", "subgraph_counter")
-
 #: A call's enclosing inline tool, kind and identity, and then its occurrence.
 _Slot = tuple[tuple[Any, str, str], int]
 
 #: The enclosing inline tool. Its calls are counted apart, since they are skipped with it.
-_parent: ContextVar[object] = ContextVar("flotilla.parent", default=None)
+enclosing_call: ContextVar[object] = ContextVar("flotilla.parent", default=None)
 #: Whether an enclosing node has an idle timeout, which would take a long step for a stall.
 has_idle_timeout = ContextVar("flotilla.has_idle_timeout", default=False)
 
@@ -38,8 +35,6 @@ has_idle_timeout = ContextVar("flotilla.has_idle_timeout", default=False)
 @dataclasses.dataclass
 class _Call:
     task: asyncio.Task[Any]
-    #: The numbers that LangGraph has given the call's tasks and subgraphs, with their counters.
-    drawn: list[tuple[str, int]]
     #: The places of the calling task, which tell equal calls of parallel branches apart.
     places: tuple[int, ...]
     #: A digest of what its key leaves out: a request's system prompt and model, or a tool's injected data.
@@ -75,11 +70,6 @@ class _Call:
         if in_workflow():
             self.rank = count("ended calls")
 
-    def skip_numbers(self, config: Any) -> None:
-        """The next task or subgraph would otherwise get the state of one of this call."""
-        for name, _ in self.drawn:
-            getattr(config["configurable"][SCRATCHPAD], name)()
-
     async def result(self) -> Any:
         """Later runs of the node get a tool's result as it was before the first run changed it."""
         value = await self.task
@@ -108,7 +98,7 @@ class _Call:
 
 
 class _Remembered:
-    """Ends remembered calls in their first order, because LangGraph numbers a node's own calls by arrival."""
+    """Ends remembered calls in their first order, because LangGraph numbers a node's own interrupts by arrival."""
 
     def __init__(self) -> None:
         self._loop = required("a node")
@@ -239,14 +229,18 @@ class _Node:
 
     async def check_new_tool(self, run: Any, unrepeatable: str) -> None:
         """Refuses a tool call that may stand for an earlier one, because that or a call before it has changed."""
-        while self._risk(run, unrepeatable):
-            # Another branch may still make the earlier call, even after steps of its own.
-            await local("remembered calls", _Remembered).turn(sys.maxsize)
-            if (risk := self._risk(run, unrepeatable)) is None:
-                return
-            if not (steps := _open_steps(run)):
-                raise WrongState(f"a node runs again {risk}")
-            await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
+        await await_branches(run, lambda: self._risk(run, unrepeatable) is not None)
+        if risk := self._risk(run, unrepeatable):
+            raise WrongState(f"a node runs again {risk}")
+
+
+async def await_branches(run: Any, is_missing: Callable[[], bool]) -> None:
+    """Waits while another branch of a node may still make an earlier call, even after steps of its own."""
+    while is_missing():
+        await local("remembered calls", _Remembered).turn(sys.maxsize)
+        if not is_missing() or not (steps := _open_steps(run)):
+            return
+        await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
 
 
 def _node_of(run: Any) -> _Node:
@@ -282,26 +276,11 @@ def _open_steps(run: Any) -> list[Call]:
     ]
 
 
-def _noting_counters(config: Any, drawn: list[tuple[str, int]]) -> Any:
-    """Hands out the numbers in `drawn` first, and adds later ones to it."""
-    kept = {name: [number for each, number in drawn if each == name] for name in _COUNTERS}
-
-    def draw(name: str) -> int:
-        if kept[name]:
-            return kept[name].pop(0)
-        drawn.append((name, getattr(pad, name)()))
-        return drawn[-1][1]
-
-    pad = config["configurable"][SCRATCHPAD]
-    noting = dataclasses.replace(pad, **{name: functools.partial(draw, name) for name in _COUNTERS})
-    return config | {"configurable": config["configurable"] | {SCRATCHPAD: noting}}
-
-
 async def once(
     config: Any,
     kind: str,
     identity: str,
-    start: Callable[[Any], Awaitable[Any]],
+    start: Callable[[], Awaitable[Any]],
     repeats_failure: bool = True,
     detail: str = "",
     name: str = "",
@@ -309,15 +288,15 @@ async def once(
     restarts: bool = False,
     on_restart: Callable[[], None] = lambda: None,
 ) -> Any:
-    """Calls `start` with a config, unless an earlier run of the node has made this occurrence of the call."""
+    """Calls `start`, unless an earlier run of the node has made this occurrence of the call."""
     proceed()
     if has_idle_timeout.get() and kind in ("model", "tool"):
         refuse("a node's idle_timeout cannot see a step's progress; use run_timeout, or the timeouts of flotilla.Retry")
     run = run_of(config := node_of(config))
     if run is None or SCRATCHPAD not in config["configurable"]:
-        return await start(config)
+        return await start()
     node = _node_of(run)
-    key, branch = (_parent.get(), kind, identity), required("a node").branch()
+    key, branch = (enclosing_call.get(), kind, identity), required("a node").branch()
     slot = key, node.occurrence(run, key, branch.places, detail)
     failed = [each for index in range(slot[1]) if (each := node.calls.get((key, index))) and each.has_failed]
     failed = [each for each in failed if kind == "model" or each.detail == detail]
@@ -325,7 +304,6 @@ async def once(
     branches = node.progress[node.number_of(run)]
     progress = branches.setdefault(branch.places, Progress()) if is_direct else Progress()
     position = progress.advance(name, answers_of(run.task_id).passed_by(branch.places)) if is_direct else None
-    drawn: list[tuple[str, int]] = []
     started: list[asyncio.Task[Any]] = []
 
     async def call() -> Any:
@@ -334,13 +312,13 @@ async def once(
             for each in earlier:
                 each.precedes_kept = True
 
-        _parent.set(slot)
+        enclosing_call.set(slot)
         started_tools.set(started)
         is_kept = kind not in ("model", "defaults") and not restarts
         earlier = [each for each in node.calls.values() if each.restarts and each.task.done()] if is_kept else []
         with answers_of(run.task_id).asking_as(slot):
             try:
-                result = await start(_noting_counters(config, drawn))
+                result = await start()
             except Exception:
                 for each in earlier:
                     each.precedes_failure = True
@@ -379,13 +357,8 @@ async def once(
     if known is None or (repeats_failure and known.has_failed and not known.is_handled):
         if position:
             position = progress.note_new(position, known.position if known else None)
-        if known and known.was_stopped and run.node_attempt == 1:
-            # Parallel calls may draw in another order this time.
-            known.skip_numbers(config)
-            drawn += known.drawn
         known = node.calls[slot] = _Call(
             asyncio.create_task(call()),
-            drawn,
             branch.places,
             detail,
             kind == "tool",
@@ -404,7 +377,6 @@ async def once(
     else:
         if position and known.position:
             progress.check(position, known.position, len(branches) == len(node.progress[known.run_number]) == 1)
-        known.skip_numbers(config)
         if known.rank is not None:
             await local("remembered calls", _Remembered).turn(known.rank)
     return await known.result()

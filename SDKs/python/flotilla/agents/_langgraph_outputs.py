@@ -34,7 +34,7 @@ async def with_defaults(value: Any, source: Any) -> Any:
         given = calls if isinstance(value, list) else next(named, calls[0])
     else:
         given = parsed(str(getattr(source, "text", source)))
-    return restored(value, await once(ensure_config(), "defaults", digest(given), lambda _: defaults_of(value, given)))
+    return restored(value, await once(ensure_config(), "defaults", digest(given), lambda: defaults_of(value, given)))
 
 
 def _parser(method: Any) -> Any:

@@ -204,24 +204,22 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         source = _source_of(self)
         closure, context = source if is_local else None, context_of(config, tool_input)
 
-        async def start(counting: Any) -> Any:
+        async def start() -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
             decision = "invalid" if arguments is None else "inline" if options.inline else "step"
-            if (refusal := await denial(call, decision, use=access_of(source, context))) is not None:
+            if (refusal := await denial(call, decision, use=access_of(source, context, is_ambient=True))) is not None:
                 return _Denied(refusal)
             if options.at_most_once:
-                check_start(counting, call.name, identity)
+                check_start(node, call.name, identity)
             draw = functools.partial(argument_defaults, call.name, arguments or {}, call.arguments)
-            with pending_defaults(
-                dict(await once(counting, "defaults", identity, lambda _: draw())) if arguments else {}
-            ):
+            with pending_defaults(dict(await once(node, "defaults", identity, draw)) if arguments else {}):
                 try:
                     return await _call(
                         call,
                         execute,
                         tool_input,
                         own,
-                        counting if node is config else config,
+                        config,
                         closure,
                         injected,
                         is_blocking,
@@ -283,14 +281,12 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 config,
                 "defaults",
                 f"place:{key}",
-                lambda _: place_of(call.name, key, None, context, settings_of(config)),
+                lambda: place_of(call.name, key, None, context, settings_of(config)),
             )
         own_place.set(f"#{place}" if place else "")
         try:
             asking = functools.partial(approve, call, timeout)
-            if needs_approval and not (
-                answer := await once(config, "approval", identity, lambda _: asking(), detail=binding)
-            ):
+            if needs_approval and not (answer := await once(config, "approval", identity, asking, detail=binding)):
                 return denied(answer)
             state = GivenState({} if options.inline else _states_in(tool_input, call))
             return await (result() if options.inline else with_callbacks(self, tool_input, kwargs, result))
