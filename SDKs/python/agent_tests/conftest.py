@@ -46,3 +46,4 @@ def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Ite
 def hidden_changes(monkeypatch):
     """Lets calls overlap, as if their source did not show their changes."""
     monkeypatch.setattr("flotilla.agents._writers._Search.visit", lambda *_, **__: None)
+    monkeypatch.setattr("flotilla.agents._calls.takes_turns", lambda _: True)

@@ -90,7 +90,7 @@ async def test_a_validator_cannot_change_the_arguments(is_dynamic, server):
     assert ledger == []
 
 
-async def test_the_rule_around_a_dynamic_toolset_runs_once(server):
+async def test_the_rule_around_a_dynamic_toolset_runs_once(server, caplog):
     def is_over_budget(ctx, definition, arguments):
         ctx.deps["spent"] += int(arguments["amount"])
         return ctx.deps["spent"] > 100
@@ -105,6 +105,8 @@ async def test_the_rule_around_a_dynamic_toolset_runs_once(server):
     agent = shop(toolsets=[dynamic(pay).approval_required(is_over_budget)])
     server.replies = [(call_of("pay", '{"amount": "60.00"}'), "")]
     assert await result_of(ask, "pay") == {"spent": 60}
+    assert ["its source does not show that" in each for each in caplog.messages] == [True]
+    caplog.clear()
 
 
 class Rebuilding(WrapperToolset):

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import dataclasses
+import functools
 import json
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
@@ -29,8 +30,8 @@ from ..errors import (
 from ._agent_runs import UNRECORDED, interrupted, noting, origin, proceed, run_tool, unrepeated
 from ._approvals import withdrawable
 from ._captures import watching_captures
-from ._context import Changes, lost
-from ._context_locks import access, await_writers, behind_writers, leave_places, lock_holders, lock_of
+from ._context import Changes, lost, own_context
+from ._context_locks import access, await_writers, behind_writers, leave_places, lock_holders, lock_of, takes_turns
 from ._decisions import decisions, loss_of, lost_argument
 from ._equal_requests import check_captures
 from ._errors import CallFailed, original, restore, without_inputs
@@ -46,7 +47,7 @@ from ._events import (
     well_formed,
     without_iterators,
 )
-from ._left_threads import watching_threads
+from ._left_threads import watching_tasks, watching_threads
 from ._outlines import outline
 from ._overtaken import Turn
 from ._replay import digest, retried_failures, settled
@@ -234,8 +235,12 @@ async def _record(
     response: str,
     usage: Usage | None = None,
     arguments: str = "",
+    may_overlap: bool = False,
 ) -> Any:
-    """`arguments` has the digest of those of a tool that workflow code calls itself."""
+    """`arguments` has the digest of those of a tool that workflow code calls itself.
+
+    `may_overlap` says that other calls with the context do not wait for this one.
+    """
     latest: Callable[[], dict[str, Any]] = lost
     execution = required("an agent")
 
@@ -261,7 +266,8 @@ async def _record(
         nonlocal latest
         latest = recorded = changes.begin()
         try:
-            result = well_formed(await _unless_refused(body))
+            with watching_tasks(name, functools.partial(changes.outline_of, own_context.get())):
+                result = well_formed(await _unless_refused(body))
         except asyncio.CancelledError:
             warn_of_loss("was interrupted")
             raise
@@ -279,7 +285,12 @@ async def _record(
         outcome = {"json": json.dumps(result)} if has_large_number(result) else {"result": result}
         outcome |= {key: item for key, item in {"response": response, "arguments": arguments}.items() if item}
         outcome |= {"usage": used} if (used := usage and usage.dump()) else {}
-        return outcome | ({"changes": changed} if (changed := recorded()) else {})
+        if (changed := recorded()) and may_overlap:
+            warn(
+                f"step '{name}' has changed {sorted(changed)} of its context, although its source does not show that; "
+                "parallel calls do not see that change, unless the context has an asyncio.Lock"
+            )
+        return outcome | ({"changes": changed} if changed else {})
 
     retry = _seeing_originals(options.retry) if options.retry else None
     try:
@@ -383,8 +394,8 @@ async def call_tool(
         changes = Changes(context)
         try:
             with noting():
-                name = f"tool:{call.name}"
-                return await _record(name, attempt, options, identity, changes, origin.get(), usage, direct)
+                name, overlaps = f"tool:{call.name}", not takes_turns(context)
+                return await _record(name, attempt, options, identity, changes, origin.get(), usage, direct, overlaps)
         except Exception:
             if turn is not None and not required("a tool").is_over:
                 await turn.note_failure(changes)

@@ -7,6 +7,7 @@ import collections
 import contextlib
 import functools
 import itertools
+import re
 import typing
 from collections.abc import Callable
 from contextvars import ContextVar, copy_context
@@ -17,21 +18,25 @@ from pydantic import BaseModel
 
 from .._decoding import convert, decoder, parse
 from .._differences import walk
-from .._encoding import warn
+from .._encoding import encode, warn
 from .._equal_values import lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases
+from ._aliases import Aliases, attributes_of
 from ._bases import lost_path, note_change, on_current_base, relative_to, undone
 from ._globals import global_members
 from ._held_objects import check_rows, warn_of_holders
 from ._helpers import rebound, refers_to, release_copies
 from ._members import all_members, assign, copy_of, encoded_members, is_client, public_members
 from ._merges import MISSING, Merge, Plan, conflict
-from ._outlines import exact_data, is_opaque, outline, plain_objects
+from ._outlines import exact_data, is_of_application, is_opaque, outline, plain_objects
 from ._replay import local, retried_failures
 from ._set_fields import lost_set_fields, with_set_fields
 from ._untyped import behaves_alike, from_classes, with_classes
+
+_CONTAINERS = (list, dict, set)
+#: Matches the private attributes that a service needs only in its own process.
+_TRANSIENT = re.compile("cache|memo|pool|conn|client|session|token|expir|lock|task")
 
 #: In a tool's step: the context to give to the tool.
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
@@ -39,20 +44,29 @@ own_context: ContextVar[Any] = ContextVar("flotilla.context")
 changed_members: ContextVar[dict[str, bytes | None] | None] = ContextVar("flotilla.changed_members", default=None)
 
 
-def _shared_data(context: Any, names: list[str], nested: dict[str, object]) -> dict[str, str]:
-    """Returns the outlines of the unrecorded members, and of the public members of objects that are shared."""
+def _own_data(value: object, copies: set[int]) -> dict[Any, Any]:
+    """Returns the public members of an object, and the private containers of one of the application's plain classes."""
+    private = attributes_of(value) if is_opaque(value) and is_of_application(value) else {}
+    lasting = {key: item for key, item in private.items() if type(item) in _CONTAINERS and not _TRANSIENT.search(key)}
+    return {name: item for name, item in (public_members(value) | lasting).items() if id(item) not in copies}
+
+
+def _shared_data(context: Any, original: Any, names: list[str], nested: dict[str, object]) -> dict[str, str]:
+    """Returns the outlines of the unrecorded members, and of the data in objects that are shared."""
 
     data: dict[str, str] = {}
-    copies = {id(item) for name, item in public_members(context).items() if name in names} | {id(context)}
+    # A helper refers to the copy during a call, and to the original otherwise.
+    copies = {id(item) for each in (context, original) for name, item in public_members(each).items() if name in names}
+    copies |= {id(context), id(original)}
     for name, item in () if is_client(context) else (all_members(context) | nested).items():
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):
             if id(item) not in copies:
-                inner = {f"{name}.{key}": each for key, each in public_members(item).items() if id(each) not in copies}
+                inner = {f"{name}.{key}": each for key, each in _own_data(item, copies).items()}
                 parts = inner if is_opaque(item) else {name: item}
                 data |= {path: outline(each) for path, each in parts.items() if not is_opaque(each)}
                 objects = [each for each in plain_objects(item) if each is not item and id(each) not in copies]
-                data[name] = data.get(name, "") + outline([*map(public_members, objects)])
+                data[name] = data.get(name, "") + outline([_own_data(each, copies) for each in objects])
     return data
 
 
@@ -140,7 +154,7 @@ class Changes:
         given = public_members(own)
         before, nested_before = self._encoded(given), aliases.unrecorded_members()
         attributes, exact = all_members(own) | nested_before, {name: exact_data(given[name]) for name in before}
-        shared, were_set = _shared_data(own, self._names, nested_before), set(_set_fields(own))
+        shared, were_set = _shared_data(own, self._context, self._names, nested_before), set(_set_fields(own))
 
         def describe(name: str, value: object, encoded: bytes | None, moves: object) -> dict[str, Any]:
             if own is not self._context and isinstance(name, str):
@@ -167,6 +181,10 @@ class Changes:
                         _warn_of_losses(name, value, back)
                         return change | {"withClasses": plain, "moves": moves} | lost_set_fields(value, back)
             remedy = "use values that come back equal from JSON, with classes of a module"
+            try:
+                encode(value)
+            except Unencodable as cause:
+                remedy += f" ({cause})"
             remedy = "that context had no members of its own, so use a dataclass" if own is self._context else remedy
             raise Unencodable(
                 f"a tool has changed {name!r} of its context to a value that a replay cannot restore; "
@@ -188,7 +206,7 @@ class Changes:
                     "make it a public field that is not excluded"
                 )
             # This is no error, because the object may be a service that outlives the run.
-            for name, data in _shared_data(own, self._names, nested).items():
+            for name, data in _shared_data(own, self._context, self._names, nested).items():
                 if shared.get(name, data) != data:
                     warn(
                         f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "
@@ -221,6 +239,11 @@ class Changes:
             return changes
 
         return recorded
+
+    def outline_of(self, own: object) -> str:
+        """Stands for the recorded members of an attempt's copy."""
+        members = public_members(own) if own is not self._context else {}
+        return outline([members.get(name) for name in self._names])
 
     def _has_lost(self, name: str, base: dict[Any, Any], change: dict[str, Any]) -> bool:
         """Whether this code lacks a changed member. That pauses the run, as does a lost part of one."""

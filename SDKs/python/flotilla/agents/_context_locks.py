@@ -109,7 +109,8 @@ def _is_lock(value: object) -> bool:
     )
 
 
-def _is_mutable(container: object) -> bool:
+def is_mutable(container: object) -> bool:
+    """Whether a container is neither a tuple nor frozen."""
     if isinstance(container, BaseModel):
         return not type(container).model_config.get("frozen")
     kind = type(container)
@@ -123,8 +124,17 @@ def _queue(use: str, call: object = None) -> list[ContextLock]:
 
 def _writers_lock(context: object, use: str, call: object = None, *, is_inline: bool = False) -> ContextLock:
     """The contexts of parallel agents may share a lock or a member, such as a budget."""
-    members = filter(_is_mutable, containers_of(public_members(context)) if is_inline or access.get() else ())
+    members = filter(is_mutable, containers_of(public_members(context)) if is_inline or access.get() else ())
     return ContextLock(_queue(use), [context, *members, *filter(_is_lock, all_members(context).values())], call)
+
+
+def _has_lock(context: object) -> bool:
+    return any(map(_is_lock, all_members(context).values()))
+
+
+def takes_turns(context: object) -> bool:
+    """Whether later calls wait for the one that starts in this task."""
+    return access.get() not in (None, "reads") or _has_lock(context)
 
 
 def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None:
@@ -132,7 +142,7 @@ def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None
 
     An inline tool uses the object itself, and so passes no `call`.
     """
-    has_lock = any(map(_is_lock, all_members(context).values()))
+    has_lock = _has_lock(context)
     if context is None or (call is None and not has_lock):
         return None
     if has_lock or access.get() == "writes":

@@ -1,9 +1,11 @@
-"""Waits for the threads that a tool's timeout has left running, because they still change its copy of the context."""
+"""Watches the threads and tasks that a tool has left running, because they still change its copy of the context."""
 
 import asyncio
 import concurrent.futures
 import contextlib
+import weakref
 from collections.abc import Awaitable, Callable, Iterator
+from contextvars import ContextVar
 from typing import Any
 
 from .. import _attempts
@@ -11,6 +13,38 @@ from .._encoding import warn
 
 _WAIT_SECONDS = 10.0
 _POLL_SECONDS = 0.02
+
+
+class _Mark:
+    """Outlives a call only in the context variables of the tasks and callbacks that the call has left."""
+
+
+_mark = ContextVar[_Mark]("flotilla.mark")
+
+
+@contextlib.contextmanager
+def watching_tasks(step: str, outline: Callable[[], str]) -> Iterator[None]:
+    """Encloses an attempt. Warns if its copy of the context has another outline when its last task is freed."""
+
+    def check(recorded: str) -> None:
+        # The collector may run this on any thread, while another changes the copy.
+        with contextlib.suppress(RuntimeError):
+            if outline() != recorded:
+                warn(
+                    f"a task of step '{step}' has changed its context after the call's end, and that change is lost; "
+                    "await the task in the tool"
+                )
+
+    token = _mark.set(_Mark())
+    try:
+        yield
+    finally:
+        mark = weakref.ref(_mark.get())
+        _mark.reset(token)
+    # `watching_threads` has warned of a thread.
+    threads = getattr(_attempts.current.get(), "left_threads", None) or ()
+    if (left := mark()) is not None and all(each.done() for each in threads):
+        weakref.finalize(left, check, outline())
 
 
 async def await_threads() -> None:

@@ -80,14 +80,19 @@ def is_opaque(value: object) -> bool:
     return not is_container and _leaf(value) is type(value)
 
 
+def is_of_application(value: object) -> bool:
+    """Whether a value's class is neither Python's nor that of an installed package."""
+    name = type(value).__module__
+    is_standard = name.partition(".")[0] in sys.stdlib_module_names
+    return not is_standard and "-packages/" not in str(getattr(sys.modules.get(name), "__file__", ""))
+
+
 def plain_objects(value: object) -> list[object]:
     """Returns the first objects of the application's plain classes in a value. An outline has only their classes."""
     found, pending, seen = [], [value], {id(value)}
     for holder in pending:
         if is_opaque(holder):
-            module = sys.modules.get(type(holder).__module__)
-            is_standard = type(holder).__module__.partition(".")[0] in sys.stdlib_module_names
-            if is_standard or "-packages/" in str(getattr(module, "__file__", "")):
+            if not is_of_application(holder):
                 continue
             found.append(holder)
             parts: Any = [item for name, item in attributes_of(holder).items() if not name.startswith("_")]

@@ -1,6 +1,7 @@
 """Finds the tools whose source changes their context. Parallel copies would all pass a check of one budget.
 
 A wrong guess only costs parallelism, so any value that is computed from the context's data counts as a part of them.
+For the same reason, code that gets the context and cannot be searched counts as a change.
 """
 
 import ast
@@ -10,22 +11,26 @@ import enum
 import functools
 import inspect
 import linecache
+import re
 import sys
 import types
 from collections.abc import Callable, Iterator, Mapping
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from typing import Any
 
 from .._guard import allow_io
 from .._steps import Step
 from ._aliases import attributes_of, containers_of, parts_of
-from ._context_locks import Access
+from ._context_locks import Access, is_mutable
 from ._helpers import refers_to
 from ._members import all_members, encoded_members, public_members
 from ._shared_locks import Lock
 
 #: The attributes under which the frameworks pass a context.
 _HOLDERS = frozenset({"deps", "context"})
+#: Matches the annotations of the objects that have those attributes.
+_HOLDER_TYPE = re.compile("Context|Runtime")
+_BUILTIN_METHODS = frozenset(name for kind in (str, list, dict, set) for name in vars(kind))
 _CHANGING_METHODS = frozenset(
     {"add", "appendleft", "clear", "difference_update", "discard", "insert", "pop", "popitem", "popleft", "remove"}
     | {"reverse", "setdefault", "sort", "subtract", "update"}
@@ -41,6 +46,8 @@ tool_finders: list[Callable[[Any, bool], list[object]]] = []
 class _Reach(enum.IntEnum):
     """What code can change through a value."""
 
+    #: The framework's object. Its other attributes reach nothing, so it is false.
+    HOLDER = -1
     NOTHING = 0
     #: A member that is None. An earlier call may still fill it.
     EMPTY = 1
@@ -48,6 +55,9 @@ class _Reach(enum.IntEnum):
     FLAT = 2
     DEEP = 3
     CONTEXT = 4
+
+    def __bool__(self) -> bool:
+        return self > 0
 
 
 def _reach_of(value: object) -> _Reach:
@@ -59,6 +69,19 @@ def _reach_of(value: object) -> _Reach:
     if is_immutable(value) or not encoded_members({"": value}):
         return _Reach.NOTHING
     return _Reach.FLAT if (parts := parts_of(value)) and all(map(is_immutable, parts.values())) else _Reach.DEEP
+
+
+def _holders_of(tool: types.FunctionType, bound: int) -> Iterator[str]:
+    """Yields the parameters that may get the framework's object."""
+    code = tool.__code__
+    for place, name in enumerate(code.co_varnames[bound : code.co_argcount + code.co_kwonlyargcount]):
+        if (annotation := tool.__annotations__.get(name)) is None:
+            is_holder = place == 0 or name == "runtime"
+        else:
+            alias = tool.__globals__.get(annotation) if isinstance(annotation, str) else None
+            is_holder = bool(_HOLDER_TYPE.search(f"{annotation} {getattr(alias, '__value__', alias)}"))
+        if is_holder:
+            yield name
 
 
 @functools.lru_cache(maxsize=1024)
@@ -86,6 +109,8 @@ class _Search:
         self.used = set[object]()
         #: Whether the source of a function is unknown.
         self.is_blind = tool is None
+        #: Whether code that it cannot search gets the framework's object.
+        self.escapes = False
 
     @functools.cached_property
     def _packages(self) -> set[str]:
@@ -104,26 +129,35 @@ class _Search:
         kinds = {type(self._context), *map(type, containers_of(public_members(self._context)))}
         return {base for kind in kinds for base in kind.__mro__}
 
-    def visit(self, function: Any, positional: list[_Reach], named: dict[str, _Reach], is_helper: bool = True) -> None:
-        """Takes the reach of each argument."""
+    def visit(self, function: Any, positional: list[_Reach], named: dict[str, _Reach], is_helper: bool = True) -> bool:
+        """Takes the reach of each argument. Returns whether it follows them all."""
         while isinstance(function, functools.partial):
             function, positional = function.func, [*(_Reach.NOTHING for _ in function.args), *positional]
         bound = []
         if inspect.ismethod(function := _callable(function)):
             function, bound, positional = function.__func__, [function.__self__], [_Reach.NOTHING, *positional]
-        if (
-            inner := function.function if isinstance(function, Step) else getattr(function, "__wrapped__", None)
-        ) is not None:
-            self.visit(types.MethodType(inner, *bound) if bound else inner, positional[len(bound) :], named, is_helper)
+        inner = function.function if isinstance(function, Step) else getattr(function, "__wrapped__", None)
+        is_followed = inner is not None and self.visit(
+            types.MethodType(inner, *bound) if bound else inner, positional[len(bound) :], named, is_helper
+        )
         if not inspect.isfunction(function) or self._is_library(function):
-            return
+            return is_followed
         code = function.__code__
         names = dict(zip(code.co_varnames[: code.co_argcount], positional, strict=False)) | named
+        if not is_helper:
+            names |= dict.fromkeys(_holders_of(function, len(positional)), _Reach.HOLDER)
         if positional and positional[0]:
             names["super"] = positional[0]
-        if (key := (function, *names.items())) in self._seen:
-            return
-        self._seen.add(key)
+        if (key := (function, *names.items())) not in self._seen:
+            self._seen.add(key)
+            self._search(function, bound, names, is_getter=is_helper and not any((*positional, *named.values())))
+        # `*args` and `**kwargs` hide an argument's name.
+        parameters = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
+        unnamed = {*positional[code.co_argcount :], *(named[name] for name in named if name not in parameters)}
+        return is_followed or (bool(_nodes(code)) and unnamed <= {_Reach.NOTHING})
+
+    def _search(self, function: Any, bound: list[object], names: dict[str, _Reach], is_getter: bool) -> None:
+        code = function.__code__
         cells = dict(zip(code.co_freevars, map(_content, function.__closure__ or ()), strict=True))
         scope = collections.ChainMap(dict(zip(code.co_varnames, bound, strict=False)), cells, function.__globals__)
         if not (nodes := _nodes(code)) and (len(self._seen) == 1 or any(names.values())):
@@ -134,9 +168,13 @@ class _Search:
         unread = {*callees, *(part for each in callees if each.attr in _APPENDS for part in _receivers(each))}
         owners = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript | ast.Assign)}
         owners |= {node.value for node in nodes if isinstance(node, ast.keyword) and node.arg in _HOLDERS}
-        is_getter = is_helper and not any((*positional, *named.values()))
+        # `_call` judges the arguments of calls.
+        known = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.keyword)}
+        known |= {each for node in nodes if isinstance(node, ast.Call) for each in node.args}
         for node in nodes:
             match node:
+                case ast.Name(name, ast.Load()) if names.get(name) == _Reach.HOLDER:
+                    self.escapes |= node not in known
                 case ast.Call():
                     self._call(function, scope, node, names)
                 case ast.Return(ast.expr() as value) | ast.Yield(ast.expr() as value) if is_getter:
@@ -200,7 +238,7 @@ class _Search:
                 return names.get(name, _Reach.NOTHING)
             case ast.Attribute(owner, name) | ast.Subscript(owner, ast.Constant(str(name))):
                 if not (reach := self._reach(owner, names)):
-                    return _Reach.CONTEXT if name in _HOLDERS else reach
+                    return _Reach.CONTEXT if name in _HOLDERS else _Reach.NOTHING
                 if reach == _Reach.CONTEXT and (name in self._members or name.startswith("_")):
                     return self._members.get(name, _Reach.NOTHING)
                 return self._derived(reach)
@@ -241,22 +279,37 @@ class _Search:
         for part in ast.walk(call):
             self._delegate(_resolved(part, scope), _Reach.CONTEXT in given)
         self.writes |= name in _CHANGING_FUNCTIONS and any(positional[:1])
-        # A function that is chosen at run time may do anything, and so may an object that keeps the context.
-        self.writes |= (
-            (callee is None or inspect.isclass(callee)) and _Reach.CONTEXT in given and name not in vars(builtins)
-        )
         # A helper can reach the context only through an argument, which may be the framework's own object.
         parameters = caller.__code__.co_varnames[: caller.__code__.co_argcount + caller.__code__.co_kwonlyargcount]
         arguments = [*call.args, *(each.value for each in call.keywords)]
         passes_parameter = any(isinstance(each, ast.Name) and each.id in parameters for each in arguments)
         is_near = getattr(callee, "__module__", "") == caller.__module__ or len(self._seen) == 1
         is_near = is_near or id(caller) in self._tools
-        if ((passes_parameter or not arguments) and is_near) or any(given):
-            self.visit(callee, positional, named)
+        is_due = ((passes_parameter or not arguments) and is_near) or given - {_Reach.NOTHING}
+        is_builtin = isinstance(call.func, ast.Name) and name in vars(builtins) and callee is None
+        if is_due and not self.visit(callee, positional, named):
+            self.escapes |= _Reach.HOLDER in given and not (is_builtin and name not in ("getattr", "vars", "map"))
+            self.writes |= not is_builtin and self._may_change(callee, name, max(given, default=_Reach.NOTHING))
         # `asyncio.to_thread` and its like take a function before its arguments.
         for place, each in enumerate(call.args[:2]):
             if any(positional[place + 1 :]):
                 self.visit(_resolved(each, scope), positional[place + 1 :], named)
+
+    def _may_change(self, callee: object, name: str, given: _Reach) -> bool:
+        """Judges a call that the search has not followed."""
+        # A function that is chosen at run time may do anything, and so may an object that keeps what it gets.
+        if callee is None:
+            return given == _Reach.CONTEXT or (given >= _Reach.FLAT and name not in _BUILTIN_METHODS)
+        if inspect.isclass(callee):
+            methods = [each for base in callee.__mro__ for key, each in vars(base).items() if key[:1] != "_"]
+            has_own = any(inspect.isfunction(each) and not self._is_library(each) for each in methods)
+            return given == _Reach.CONTEXT or (given >= _Reach.FLAT and has_own)
+        function = getattr(callee, "__func__", callee)
+        return given >= _Reach.FLAT and inspect.isfunction(function) and not self._is_library(function)
+
+    def is_in_variable(self) -> bool:
+        """Whether any code can find the context in a `ContextVar`."""
+        return any(id(each) in self._parts and type(each) is not tuple for each in copy_context().values())
 
 
 def _package_of(declared: object) -> str:
@@ -291,8 +344,18 @@ def _content(cell: types.CellType) -> object:
         return None
 
 
-def access_of(function: object, context: object) -> Access:
-    """Returns how a tool's source uses the recorded members of its context. None stands for any source."""
+def _can_change(context: object) -> bool:
+    members = public_members(context)
+    recorded = {name: members[name] for name in encoded_members(members)}
+    is_open = is_mutable(context) and (recorded or isinstance(context, dict))
+    return bool(is_open) or any(map(is_mutable, containers_of(recorded)))
+
+
+def access_of(function: object, context: object, *, is_ambient: bool = False) -> Access:
+    """Returns how a tool's source uses the recorded members of its context. None stands for any source.
+
+    With `is_ambient`, its framework gives the context to any code that asks.
+    """
     if context is None:
         return None
     search, members = _Search(function, context), public_members(context)
@@ -315,6 +378,7 @@ def access_of(function: object, context: object) -> Access:
         search.writes
         or (search.appends and (search.reads or has_deque))
         or (search.is_blind and encoded_members(members))
+        or (search.escapes and _can_change(context))
     ):
         return "writes"
     if search.appends:
@@ -322,4 +386,4 @@ def access_of(function: object, context: object) -> Access:
     used = encoded_members({name: item for name, item in members.items() if search.used & {name, None}})
     # Another name may be a property, a default of the class or a key that an earlier call adds.
     is_derived = any(str(name)[:1] != "_" and name not in members for name in search.used - {None})
-    return "reads" if used or search.reads or is_derived else None
+    return "reads" if used or search.reads or is_derived or is_ambient or search.is_in_variable() else None

@@ -1,0 +1,224 @@
+"""Tools that hand their context to code which the search for changes cannot follow."""
+
+import asyncio
+import contextvars
+import dataclasses
+import logging
+import types
+
+import pytest
+from pydantic_ai import RunContext
+
+import flotilla
+from flotilla import _encoding
+from flotilla.agents._writers import access_of
+from shops import SHOPS, result_of
+from test_context import asker, asker_of
+from test_writers import Shop
+
+pytestmark = pytest.mark.flotilla
+
+Call = RunContext[Shop]
+current = contextvars.ContextVar("current")
+
+
+def shop_of(runtime):
+    return runtime.deps if hasattr(runtime, "deps") else runtime.context
+
+
+def sell(runtime):
+    runtime.deps.left -= 1
+
+
+def look(runtime):
+    return f"{runtime.deps.db}"
+
+
+def sell_far_away(runtime):
+    sell(runtime)
+
+
+def sell_any(*arguments):
+    sell(*arguments)
+
+
+sell.__module__ = "rules"
+HANDLERS = {"sell": sell}
+
+
+class Coupons:
+    def __init__(self, runtime=None):
+        self.runtime = runtime
+
+    def claim(self, log=None):
+        log = shop_of(self.runtime).log if log is None else log
+        return not log and not log.append("used")
+
+
+def through_two_modules(ctx):
+    sell_far_away(ctx)
+
+
+def through_a_constructor(ctx):
+    Coupons(ctx).claim()
+
+
+def through_a_table(call: "Call"):
+    HANDLERS["sell"](call)
+
+
+def through_an_import(ctx):
+    from rules import sell
+
+    sell(ctx)
+
+
+def through_a_thread(ctx):
+    return asyncio.to_thread(sell, ctx)
+
+
+def through_an_alias(ctx):
+    other = ctx
+    sell_far_away(other)
+
+
+def through_any_arguments(ctx):
+    sell_any(ctx)
+
+
+def a_member_through_a_new_object(ctx):
+    Coupons().claim(ctx.deps.log)
+
+
+def a_member_through_a_constructor(ctx):
+    Coupons(ctx.deps.log).claim()
+
+
+ESCAPES = [each for name, each in list(globals().items()) if "through" in name]
+
+
+@pytest.mark.parametrize("function", ESCAPES)
+def test_a_tool_may_change_what_it_hands_to_unknown_code(function):
+    assert access_of(function, Shop()) == "writes"
+
+
+@dataclasses.dataclass(frozen=True)
+class Tenant:
+    name: str = "acme"
+
+
+@pytest.mark.parametrize("context", [Tenant(), "acme", object(), types.SimpleNamespace(db=object())])
+def test_such_a_tool_stays_parallel_if_its_context_cannot_change(context):
+    assert access_of(through_a_constructor, context) is None
+
+
+def test_a_tool_stays_parallel_if_all_its_uses_of_the_context_are_known():
+    def search(ctx: Call, context: str):
+        logging.info("%s %s", ctx.run_id, ctx.usage)
+        return HANDLERS[context](context), look(ctx), isinstance(ctx, RunContext)
+
+    def summarise(ctx):
+        return ", ".join(ctx.deps.log)
+
+    assert (access_of(search, Shop()), access_of(summarise, Shop())) == (None, "reads")
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_parallel_calls_cannot_pass_a_check_in_a_service(name):
+    async def first(runtime):
+        claims.append(Coupons(runtime).claim())
+
+    async def second(runtime):
+        claims.append(Coupons(runtime).claim())
+
+    async def workflow(_):
+        await ask(Shop())
+
+    ask, claims = asker_of(name, [first, second]), []
+    await result_of(workflow)
+    assert claims == [True, False]
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_call_that_finds_the_context_in_a_variable_sees_an_earlier_change(name, caplog):
+    class Ledger:
+        def take(self):
+            seen.append(current.get().left)
+            current.get().log.append("taken")
+
+    async def write(runtime):
+        shop_of(runtime).left -= 1
+
+    async def take(runtime):
+        Ledger().take()
+
+    async def workflow(_):
+        current.set(shop := Shop())
+        await ask(shop)
+
+    ask, seen = asker_of(name, [write, take]), []
+    await result_of(workflow)
+    assert seen == [99]
+    assert "'tool:t1' has changed ['log'] of its context, although its source does not show that" in caplog.text
+    caplog.clear()
+    _encoding.warn.cache_clear()
+
+
+@pytest.mark.parametrize("waits", [False, True])
+async def test_the_log_names_a_tool_whose_task_changes_the_context_after_its_end(waits, caplog):
+    async def act(shop, number):
+        async def later():
+            await has_ended.wait()
+            shop.log.append("late")
+
+        tasks.append(asyncio.create_task(later()))
+        if waits:
+            has_ended.set()
+            await tasks[0]
+
+    @flotilla.step
+    async def finish() -> None:
+        has_ended.set()
+        await tasks.pop()
+
+    async def workflow(_):
+        await ask(Shop())
+        await finish()
+
+    ask, tasks, has_ended = asker("pydantic-ai", act, 1), [], asyncio.Event()
+    await result_of(workflow)
+    assert ("has changed its context after the call's end" in caplog.text) is not waits
+    caplog.clear()
+
+
+class Cart:
+    def __init__(self):
+        self._rows, self._cache = [], {}
+
+
+@pytest.mark.parametrize("member", ["_rows", "_cache"])
+async def test_the_log_names_a_shared_object_whose_private_data_have_changed(member, caplog):
+    async def act(context, number):
+        context.cart._rows.append(1) if member == "_rows" else context.cart._cache.update(a=1)
+
+    async def workflow(_):
+        await ask(types.SimpleNamespace(cart=Cart(), user="ann"))
+
+    ask = asker("pydantic-ai", act, 1)
+    await result_of(workflow)
+    assert ("cart._rows of an agent's context has changed" in caplog.text) is (member == "_rows")
+    assert "_cache" not in caplog.text
+    caplog.clear()
+
+
+async def test_the_error_for_a_value_without_json_gives_the_cause(caplog):
+    async def act(shop, number):
+        shop.stock[1, 2] = 3
+
+    async def workflow(_):
+        with pytest.raises(flotilla.Unencodable, match=r"'stock'.*key"):
+            await ask(Shop())
+
+    ask = asker("pydantic-ai", act, 1)
+    await result_of(workflow)
+    caplog.clear()
