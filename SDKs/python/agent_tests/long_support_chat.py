@@ -94,7 +94,7 @@ def test_an_approved_refund_and_its_answer_appear_once_after_a_kill(server: Mode
             page.click("Deny")
             page.sees("not made this refund.")
             assert page.texts(".question") == ["Hello", question, "Refund it again"]
-            assert page.texts(".choice") == ["Approved", "Denied"]
+            assert page.texts(".choice") == ["Approved", "Not approved"]
             assert [text.split()[0] for text in page.texts(".tool")] == ["refund", "look_up"]
 
             shown = page.texts("#log > *")

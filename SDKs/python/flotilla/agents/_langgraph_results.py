@@ -20,6 +20,7 @@ from .._execution import in_workflow
 from ..errors import Unencodable
 from ._aliases import first_difference
 from ._calls import refuse
+from ._langgraph_losses import losses_of, repaired
 from ._langgraph_messages import replaced
 from ._set_fields import lost_set_fields, with_set_fields
 
@@ -89,16 +90,18 @@ def _message(message: ToolMessage) -> Any:
 def _serialized(result: object) -> dict[str, Any]:
     try:
         kind, data = _SERIALIZER.dumps_typed(result)
+        losses = losses_of(result)
     except TypeError as error:
         raise Unencodable(f"the result of a tool cannot be recorded: {error}") from None
-    if path := first_difference(result, back := _SERIALIZER.loads_typed((kind, data)), "result"):
+    if path := first_difference(result, back := repaired(_SERIALIZER.loads_typed((kind, data)), losses), "result"):
         raise Unencodable(
             f"LangGraph's serializer would change {path} of a tool that returns a {class_name(result)}; "
             "return plain JSON in its place"
         )
     # A model may have been built without validation.
     misfits = {"misfits": found} if kind == "msgpack" and (found := sorted({*_misfits(data)})) else {}
-    return {"format": kind, "data": base64.b64encode(data).decode()} | misfits | lost_set_fields(result, back)
+    recorded = {"format": kind, "data": base64.b64encode(data).decode()} | ({"losses": losses} if losses else {})
+    return recorded | misfits | lost_set_fields(result, back)
 
 
 def _misfits(data: bytes) -> Iterator[str]:
@@ -126,7 +129,8 @@ def load(recorded: dict[str, Any]) -> Any:
         if recorded["format"] == "msgpack" and in_workflow():
             for name in sorted({*_misfits(data)}.difference(recorded.get("misfits", ()))):
                 refuse(f"the recorded result of a tool has a {name}, which this code lacks or rejects")
-        bare = with_set_fields(_SERIALIZER.loads_typed((recorded["format"], data)), recorded)
+        bare = repaired(_SERIALIZER.loads_typed((recorded["format"], data)), recorded.get("losses", {}))
+        bare = with_set_fields(bare, recorded)
     if "artifacts" not in recorded:
         return bare
     artifacts = (each and load(each) for each in recorded["artifacts"])

@@ -48,7 +48,7 @@ function show({ value, attemptId }) {
       break;
     }
     case "approval_answer":
-      document.getElementById(value.id).textContent = value.approved ? "Approved" : "Denied";
+      document.getElementById(value.id).textContent = value.approved ? "Approved" : "Not approved";
   }
 }
 

@@ -1,9 +1,13 @@
-"""The results of tools with `LANGGRAPH_STRICT_MSGPACK`."""
+"""The results of tools that LangGraph's serializer records."""
 
+import collections
 import dataclasses
+import datetime
 import enum
+import json
 import subprocess
 import sys
+import zoneinfo
 from pathlib import Path
 
 import pytest
@@ -13,6 +17,8 @@ from pydantic import BaseModel
 
 import flotilla
 from flotilla.agents._langgraph_results import dump, load
+
+NOON = datetime.datetime(2027, 7, 1, 12, tzinfo=zoneinfo.ZoneInfo("Europe/Paris"))
 
 
 class Cabin(enum.Enum):
@@ -33,7 +39,7 @@ def round_trip():
     assert load(dump(command)).update == command.update
 
 
-def test_a_command_keeps_the_data_classes_of_the_application():
+def test_a_command_keeps_the_data_classes_of_the_application_in_strict_mode():
     script = f"import sys; sys.path.append({str(Path(__file__).parent)!r}); import {__name__} as it; it.round_trip()"
     setting = "import os; os.environ['LANGGRAPH_STRICT_MSGPACK'] = 'true'; "
     result = subprocess.run([sys.executable, "-c", setting + script], capture_output=True, text=True, check=False)
@@ -52,8 +58,29 @@ class Record:
     __hash__ = None
 
 
-def test_a_record_can_call_no_other_class(monkeypatch):
+def test_a_record_can_call_no_other_class_in_strict_mode(monkeypatch):
     assert load(dump(Command(update={"record": Record()}))).update == {"record": Record()}
     monkeypatch.setattr(_msgpack, "STRICT_MSGPACK_ENABLED", True)
     with pytest.raises(flotilla.Unencodable):
         dump(Command(update={"record": Record()}))
+
+
+class Flight(BaseModel):
+    at: datetime.datetime
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        NOON,
+        [Flight(at=NOON)],
+        datetime.datetime(2027, 10, 31, 2, 30, fold=1, tzinfo=NOON.tzinfo),
+        collections.Counter("aab"),
+        collections.OrderedDict(b=NOON, a=1),
+        collections.defaultdict(list, a=[1]),
+        collections.deque([1], 3),
+    ],
+)
+def test_a_command_keeps_the_zones_classes_and_limits_of_standard_values(value):
+    recorded = json.loads(json.dumps(dump(Command(update={"value": value}))))
+    assert repr(load(recorded).update["value"]) == repr(value)
