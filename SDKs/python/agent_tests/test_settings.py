@@ -355,6 +355,8 @@ async def test_the_metadata_of_a_tool_do_not_decide_whether_it_is_wrapped():
     agent = create_agent(graphs.chat(), [wrapped, tool(other, at_most_once=True)])
     assert await result_of(graphs.output(agent), "first") == "Done: false"
     assert await result_of(graphs.output(agent), "other") == "Done: false"
+    agent = create_agent(graphs.chat(), [tool(wrapped.model_copy(update={"metadata": {}}))])
+    assert await result_of(graphs.output(agent), "first") == "Done: false"
 
 
 @pytest.mark.parametrize("wrap", [graphs.output, runners.output])

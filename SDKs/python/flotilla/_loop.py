@@ -164,8 +164,6 @@ class Branch(asyncio.Task[Any]):
     #: The position of this task among its parent's tasks, followed by those of its nearest ancestors.
     places: tuple[int, ...] = ()
     children = 0
-    #: How many ancestors it has.
-    depth = 0
     #: The task has been told that the run is cancelled, so its calls are cleanup.
     has_heard = False
     #: The number of the task that has got the exception for that: this one or an ancestor.
@@ -429,6 +427,9 @@ def _is_for_as_completed() -> bool:
 class WorkflowLoop(asyncio.AbstractEventLoop):
     """Runs callbacks first in, first out, and only during turns. It has no I/O and no clock of its own."""
 
+    #: Gets the parent of each new task, and that task.
+    observe_task: Callable[[Branch, Branch], None] | None = None
+
     def __init__(self) -> None:
         self.root = Scope(0, None)
         #: The loop that was running before this one.
@@ -581,7 +582,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             branch.hearer = parent.hearer
             branch.path = (*parent.path, branch.number)[:8]
             branch.places, parent.children = (parent.children, *parent.places)[:8], parent.children + 1
-            branch.depth = parent.depth + 1
+            if self.observe_task is not None:
+                self.observe_task(parent, branch)
             branch.cleaner = parent if _is_run_cancelled(sys.exception()) else parent.cleaner
             branch.cause = self.cause_of_calls(parent)
             branch.cleans_for = parent.cleans_for or (parent if self.is_in_cleanup() else None)

@@ -131,6 +131,11 @@ class AgentRun:
         self._tools: list[_Tool] = []
         self._effects: list[_Effect] = outer._effects if outer else []
 
+    @property
+    def is_ending(self) -> bool:
+        """Whether its framework has returned or raised."""
+        return self._is_ending
+
     def lose(self, scope: object, problem: BaseException | None = None, *, bars: bool = False) -> None:
         """Notes that a run or a tool has failed, unless it only waits or steers its graph."""
         if "GraphBubbleUp" not in _class_names(problem):

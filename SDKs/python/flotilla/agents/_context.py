@@ -36,7 +36,7 @@ from ._untyped import behaves_alike, from_classes, with_classes
 
 _CONTAINERS = (list, dict, set)
 #: Matches the private attributes that a service needs only in its own process.
-_TRANSIENT = re.compile("cache|memo|pool|conn|client|session|token|expir|lock|task")
+_TRANSIENT = re.compile("_(cached?|memo|pool|conn|connection|client|session|token|lock)s?(_|$)")
 
 #: In a tool's step: the context to give to the tool.
 own_context: ContextVar[Any] = ContextVar("flotilla.context")
@@ -44,30 +44,10 @@ own_context: ContextVar[Any] = ContextVar("flotilla.context")
 changed_members: ContextVar[dict[str, bytes | None] | None] = ContextVar("flotilla.changed_members", default=None)
 
 
-def _own_data(value: object, copies: set[int]) -> dict[Any, Any]:
-    """Returns the public members of an object, and the private containers of one of the application's plain classes."""
-    private = attributes_of(value) if is_opaque(value) and is_of_application(value) else {}
-    lasting = {key: item for key, item in private.items() if type(item) in _CONTAINERS and not _TRANSIENT.search(key)}
-    return {name: item for name, item in (public_members(value) | lasting).items() if id(item) not in copies}
-
-
-def _shared_data(context: Any, original: Any, names: list[str], nested: dict[str, object]) -> dict[str, str]:
-    """Returns the outlines of the unrecorded members, and of the data in objects that are shared."""
-
-    data: dict[str, str] = {}
-    # A helper refers to the copy during a call, and to the original otherwise.
-    copies = {id(item) for each in (context, original) for name, item in public_members(each).items() if name in names}
-    copies |= {id(context), id(original)}
-    for name, item in () if is_client(context) else (all_members(context) | nested).items():
-        # Another thread may change a shared object meanwhile.
-        with contextlib.suppress(RuntimeError):
-            if id(item) not in copies:
-                inner = {f"{name}.{key}": each for key, each in _own_data(item, copies).items()}
-                parts = inner if is_opaque(item) else {name: item}
-                data |= {path: outline(each) for path, each in parts.items() if not is_opaque(each)}
-                objects = [each for each in plain_objects(item) if each is not item and id(each) not in copies]
-                data[name] = data.get(name, "") + outline([_own_data(each, copies) for each in objects])
-    return data
+def _private_containers(value: object) -> dict[str, object]:
+    """Returns those of an object of one of the application's plain classes."""
+    attributes = attributes_of(value) if is_opaque(value) and is_of_application(type(value)) else {}
+    return {key: item for key, item in attributes.items() if type(item) in _CONTAINERS and not _TRANSIENT.search(key)}
 
 
 def _moved_keys(before: dict[Any, Any], after: dict[Any, Any]) -> list[Any]:
@@ -145,6 +125,29 @@ class Changes:
             if id(value) in copies:
                 variable.set(copies[id(value)])
 
+    def _shared_data(self, own: Any, nested: dict[str, object]) -> dict[str, str]:
+        """Returns the outlines of the unrecorded members, and of the data in objects that are shared."""
+
+        def data_in(value: object, outlives_run: bool) -> dict[Any, Any]:
+            members = public_members(value) | ({} if outlives_run else _private_containers(value))
+            return {name: item for name, item in members.items() if id(item) not in copies}
+
+        # A helper refers to the copy during a call, and to the original otherwise.
+        sides, names = [public_members(own), public_members(self._context)], set(self._names)
+        copies = {id(own), id(self._context), *(id(side[name]) for side in sides for name in names & side.keys())}
+        data: dict[str, str] = {}
+        for name, item in () if is_client(own) else (all_members(own) | nested).items():
+            # Another thread may change a shared object meanwhile.
+            with contextlib.suppress(RuntimeError):
+                if id(item) not in copies:
+                    is_global = name in self._globals
+                    inner = {f"{name}.{key}": each for key, each in data_in(item, is_global).items()}
+                    parts = inner if is_opaque(item) else {name: item}
+                    data |= {path: outline(each) for path, each in parts.items() if not is_opaque(each)}
+                    objects = [each for each in plain_objects(item) if each is not item and id(each) not in copies]
+                    data[name] = data.get(name, "") + outline([data_in(each, is_global) for each in objects])
+        return data
+
     def begin(self) -> Callable[[], dict[str, Any]]:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         aliases = self._aliases_of(own := self._copy(self._base))
@@ -154,7 +157,7 @@ class Changes:
         given = public_members(own)
         before, nested_before = self._encoded(given), aliases.unrecorded_members()
         attributes, exact = all_members(own) | nested_before, {name: exact_data(given[name]) for name in before}
-        shared, were_set = _shared_data(own, self._context, self._names, nested_before), set(_set_fields(own))
+        shared, were_set = self._shared_data(own, nested_before), set(_set_fields(own))
 
         def describe(name: str, value: object, encoded: bytes | None, moves: object) -> dict[str, Any]:
             if own is not self._context and isinstance(name, str):
@@ -206,7 +209,7 @@ class Changes:
                     "make it a public field that is not excluded"
                 )
             # This is no error, because the object may be a service that outlives the run.
-            for name, data in _shared_data(own, self._context, self._names, nested).items():
+            for name, data in self._shared_data(own, nested).items():
                 if shared.get(name, data) != data:
                     warn(
                         f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "

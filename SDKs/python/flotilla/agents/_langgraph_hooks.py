@@ -42,7 +42,7 @@ from ._langgraph_answers import answers_of
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids, thread_of
 from ._langgraph_nodes import check_end, has_idle_timeout, note_start
-from ._langgraph_numbers import next_number, number_of_graph, numbers_of
+from ._langgraph_numbers import next_number, number_of_graph, numbering_of
 from ._langgraph_repeats import (
     RUNTIME,
     SCRATCHPAD,
@@ -198,7 +198,7 @@ def _in_node(config: Any, input: object) -> Iterator[None]:
         if SCRATCHPAD in config["configurable"] and (outer is None or run_of(outer) is not run):
             note_start(started := run)
             node_input.set(input)
-            numbering = numbers_of(run).running(run, config["configurable"][SCRATCHPAD])
+            numbering = numbering_of(config)
             answers_of(run.task_id).attach(config["configurable"])
             asking = answers_of(run.task_id).asking_as(None)
     try:
@@ -296,7 +296,7 @@ def _as_streamed_agent_run(method: Any) -> Any:
         async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
             with run.entered():
                 endings().begin(name, input, context, is_graph=True)
-            next_number.set(await draw())
+            next_number.set(draw())
             while True:
                 # A generator shares its reader's context, and the reader's own calls are no part of the run.
                 with run.entered():

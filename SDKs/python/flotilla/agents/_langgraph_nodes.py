@@ -229,22 +229,27 @@ class _Node:
 
     async def check_new_tool(self, run: Any, unrepeatable: str) -> None:
         """Refuses a tool call that may stand for an earlier one, because that or a call before it has changed."""
-        await await_branches(run, lambda: self._risk(run, unrepeatable) is not None)
-        if risk := self._risk(run, unrepeatable):
-            raise WrongState(f"a node runs again {risk}")
+        while self._risk(run, unrepeatable):
+            # Another branch may still make the earlier call, even after steps of its own.
+            await local("remembered calls", _Remembered).turn(sys.maxsize)
+            if (risk := self._risk(run, unrepeatable)) is None:
+                return
+            if not (steps := _open_steps(run)):
+                raise WrongState(f"a node runs again {risk}")
+            await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
 
-
-async def await_branches(run: Any, is_missing: Callable[[], bool]) -> None:
-    """Waits while another branch of a node may still make an earlier call, even after steps of its own."""
-    while is_missing():
-        await local("remembered calls", _Remembered).turn(sys.maxsize)
-        if not is_missing() or not (steps := _open_steps(run)):
-            return
-        await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
+    def has_skipped(self, run: Any, slot: _Slot) -> bool:
+        call = self.calls.get(slot)
+        return call is not None and self._is_reached(run, slot) and call.run_number < self.number_of(run)
 
 
 def _node_of(run: Any) -> _Node:
     return local(("node", run.checkpoint_ns, run.task_id), _Node)
+
+
+def has_skipped(run: Any, call: Any) -> bool:
+    """Whether a run of a node has got the remembered result of an `enclosing_call`."""
+    return call is not None and _node_of(run).has_skipped(run, call)
 
 
 def _is_rerun(run: Any) -> bool:

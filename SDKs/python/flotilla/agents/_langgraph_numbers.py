@@ -3,7 +3,6 @@
 LangGraph numbers them by arrival. Parallel branches arrive in another order once their earlier work is finished.
 """
 
-import asyncio
 import collections
 import contextlib
 import dataclasses
@@ -17,166 +16,189 @@ from langchain_core.messages import BaseMessage
 from langgraph._internal._config import ensure_config
 from langgraph.pregel import _runner
 
+from .._encoding import warn
+from .._equal_values import SCALARS
 from .._execution import in_workflow, required
+from .._failures import SDK_FOLDER
+from .._loop import Branch
 from ..errors import WrongState
-from ._agent_runs import noting
+from ._agent_runs import current_agent, noting
 from ._aliases import parts_of
 from ._langgraph_inputs import MANAGED
-from ._langgraph_nodes import await_branches, enclosing_call
+from ._langgraph_nodes import enclosing_call, has_skipped
 from ._langgraph_repeats import SCRATCHPAD, run_of
 from ._members import public_members
 from ._outlines import is_of_application, is_opaque, outline
 from ._replay import local
 
 _TASKS, _GRAPHS = "call_counter", "subgraph_counter"
-_DEPTH_MAX = 8
+_PARTS_MAX = 1_000
+#: How many parts count at each end of a container.
+_EDGE = 50
+
+#: Names a branch of a node in each of its runs: the coroutine of each asyncio task on the way, and its occurrence.
+_Line = tuple[tuple[str, int], ...]
 
 #: The number of the task or subgraph that is about to ask LangGraph's counter.
 next_number: ContextVar[int | None] = ContextVar("flotilla.next_number", default=None)
+_running: ContextVar["_Run | None"] = ContextVar("flotilla.numbered_run", default=None)
 
 
-def _summary(value: object, depth: int = 0) -> object:
-    """Stands for an input. A node that runs again draws other IDs for its messages."""
-    if isinstance(value, BaseMessage):
-        return _summary([value.type, value.content, [each["args"] for each in getattr(value, "tool_calls", ())]], depth)
-    parts = public_members(value) if is_opaque(value) and is_of_application(value) else parts_of(value)
-    if not parts or depth == _DEPTH_MAX:
-        return outline(value)
-    return tuple((key, _summary(item, depth + 1)) for key, item in parts.items() if key not in MANAGED)
+def _summary(input: object) -> int:
+    """Stands for an input, or for the outer parts of a large one. A node that runs again draws other message IDs."""
+    lines, pending, seen = list[object](), [input], set[int]()
+    for value in itertools.islice(pending, _PARTS_MAX):
+        parts = public_members(value) if is_opaque(value) and is_of_application(type(value)) else parts_of(value)
+        if isinstance(value, BaseMessage):
+            parts = dict(enumerate([value.content, *(each["args"] for each in getattr(value, "tool_calls", ()))]))
+        items = [*(parts or {}).items()]
+        lines.append(len(items) if items else outline(value))
+        for key, item in items[:_EDGE] + items[max(_EDGE, len(items) - _EDGE) :]:
+            if key not in MANAGED and type(item) in SCALARS:
+                lines.append((key, item if isinstance(item, str) else repr(item)))
+            elif key not in MANAGED and id(item) not in seen:
+                seen.add(id(item))
+                pending.append(item)
+    return hash(tuple(lines))
 
 
 @dataclasses.dataclass(eq=False)
 class _Start:
     """That of a task or a subgraph."""
 
-    name: str
     callee: object
     input: int
-    #: The places of its branch inside the node, from the innermost.
-    places: tuple[int, ...]
+    line: _Line
+    #: The inline tool around it.
+    call: object
+    attempt: int
     number: int = 0
-    #: The input that each run of the node has passed for it, by the run's identity.
+    #: The input that was passed for it, by the number of the node's resumptions.
     uses: dict[int, int] = dataclasses.field(default_factory=dict)
 
-    def likeness(self, other: "_Start") -> tuple[bool, bool, int]:
-        return self.callee is other.callee, self.places == other.places, -other.number
+    def likeness(self, other: "_Start") -> tuple[int, ...]:
+        return self.callee is other.callee, self.line == other.line, self.attempt == other.attempt, -other.number
 
 
-class _Numbers:
-    """Those of one node, over all its runs."""
-
+class _Node:
     def __init__(self) -> None:
-        self._counters = collections.defaultdict[str, Iterator[int]](itertools.count)
-        #: By counter, enclosing inline tool and kind of callee.
-        self._starts = collections.defaultdict[object, list[_Start]](list)
-        #: The depth of the node's own task in the tree of tasks.
-        self._depth = 0
-        self._runs: list[object] = []
-        #: The latest run of the node, unless it has raised. `gather` leaves the branches of such a run going.
-        self._run: object = None
+        self.counters = collections.defaultdict[str, Iterator[int]](itertools.count)
+        #: By counter, name and the nodes of a graph. Each list is in the order of the numbers.
+        self.starts = collections.defaultdict[object, list[_Start]](list)
+        #: A retry is none. It starts the tasks and subgraphs over, as in LangGraph.
+        self.resumptions = -1
 
-    @contextlib.contextmanager
-    def running(self, run: Any, pad: object) -> Iterator[None]:
-        """Encloses a run of the node."""
-        self._depth, self._run = required("a node").branch().depth, run
-        self._runs.append(run)
-        if run.node_attempt > 1:
-            # LangGraph's retry starts them over.
-            self._starts.clear()
-        for counter in _TASKS, _GRAPHS:
-            object.__setattr__(pad, counter, functools.partial(self._next, counter))
-        try:
-            yield
-        except BaseException:
-            self._run = None if self._run is run else self._run
-            raise
-
-    def is_current(self, run: Any) -> bool:
-        return run is self._run
-
-    def _next(self, counter: str) -> int:
+    def next(self, counter: str) -> int:
         number = next_number.get()
         next_number.set(None)
-        return next(self._counters[counter]) if number is None else number
+        return next(self.counters[counter]) if number is None else number
 
-    def start(self, name: str, callee: object, input: object) -> _Start:
-        """Describes a start in the running branch."""
-        branch = required("a node").branch()
-        return _Start(name, callee, hash(_summary(input)), branch.places[: max(branch.depth - self._depth, 0)])
 
-    async def draw(self, run: Any, counter: str, own: _Start, kind: object = None) -> int:
-        known = self._starts[counter, enclosing_call.get(), own.name, kind]
+class _Run:
+    """One run of a node. `gather` can leave its branches going during the next."""
 
-        def free() -> list[_Start]:
-            return [each for each in known if id(run) not in each.uses]
+    def __init__(self, node: _Node, info: Any) -> None:
+        self._node, self.info, self._resumptions, self.agent = node, info, node.resumptions, current_agent()
+        self._lines: dict[int, _Line] = {}
+        self._children = collections.Counter[tuple[int, str]]()
+        #: The highest number that each branch has drawn from each counter.
+        self._latest: dict[tuple[str, _Line], int] = {}
 
-        equal = [each for each in known if each.input == own.input]
-        found = max((each for each in equal if id(run) not in each.uses), key=own.likeness, default=None)
-        if found is None and any(each.uses[id(run)] != own.input for each in equal):
-            _refuse(f"and a call of '{own.name}' with another input has got the result of this one")
-        if found is None and self._is_rerun(run):
-            # The input may hold the time, unless another branch is on its way to that start.
-            await await_branches(run, lambda: bool(free()))
-            found = next((each for each in free() if each.places == own.places), None)
-        if found is None and self._is_rerun(run):
-            # The other branches whose inputs have changed take their numbers first.
-            await await_branches(run, lambda: bool(free()))
-            if free() and self.is_current(run):
-                _refuse(f"and its call of '{own.name}' has another input and branch than an earlier one")
+    def note_task(self, parent: Branch, child: Branch) -> None:
+        """Leaves out the tasks that wrap a call, because a stream and a remembered call have others."""
+        line, code = self._lines.get(parent.number, ()), getattr(child.get_coro(), "cr_code", None)
+        if code is not None and not code.co_filename.startswith(SDK_FOLDER):
+            occurrence = self._children[parent.number, code.co_qualname]
+            self._children[parent.number, code.co_qualname] += 1
+            is_wrapper = not occurrence and "-packages/lang" in code.co_filename
+            line += () if is_wrapper else ((code.co_qualname, occurrence),)
+        if line:
+            self._lines[child.number] = line
+
+    def draw(self, counter: str, name: str, callee: object, input: object, nodes: object = None) -> int:
+        line = self._lines.get(required("a node").branch().number, ())
+        own = _Start(callee, _summary(input), line, enclosing_call.get(), self.info.node_attempt)
+        known = self._node.starts[counter, name, nodes]
+        found = self._earlier(own, known, name, self._latest.get((counter, line), -1)) if self._resumptions else None
         if found is None:
-            own.number = next(self._counters[counter])
+            own.number = next(self._node.counters[counter])
             known.append(found := own)
-        found.uses[id(run)] = own.input
+        else:
+            self._latest[counter, line] = max(found.number, self._latest.get((counter, line), -1))
+        found.uses[self._resumptions] = own.input
         return found.number
 
-    def _is_rerun(self, run: Any) -> bool:
-        return any(each is not run for each in self._runs[:1])
+    def _earlier(self, own: _Start, known: list[_Start], name: str, latest: int) -> _Start | None:
+        def is_free(start: _Start) -> bool:
+            return self._resumptions not in start.uses and not has_skipped(self.info, start.call)
+
+        # The arguments of an inline tool may have changed.
+        equal = [each for each in known if each.input == own.input and (each.call == own.call or each.line == own.line)]
+        if found := max(filter(is_free, equal), key=own.likeness, default=None):
+            return found
+        if any(each.uses.get(self._resumptions, own.input) != own.input for each in equal):
+            with noting():
+                raise WrongState(
+                    f"a node runs again, and a call of '{name}' with another input has got the result of this one; "
+                    "let it start its tasks and subgraphs with the same inputs"
+                )
+        # The input may hold the time.
+        found = next((each for each in known if each.line == own.line and each.number > latest and is_free(each)), None)
+        if found is not None:
+            warn(
+                f"a node resumes, and continues its earlier call of '{name}' with another input, as LangGraph does; "
+                "that suits a time or a random value, but skips the work for another item"
+            )
+        return found
 
 
-def _refuse(problem: str) -> None:
-    with noting():
-        raise WrongState(
-            f"a node runs again, {problem}; let it start its tasks and subgraphs with the same inputs, "
-            "or run its branches as separate nodes"
-        )
+def _note_task(parent: Branch, child: Branch) -> None:
+    if (run := _running.get()) is not None:
+        run.note_task(parent, child)
 
 
-def numbers_of(run: Any) -> _Numbers:
-    """Returns those of a node."""
-    return local(("numbers", run.checkpoint_ns, run.task_id), _Numbers)
+@contextlib.contextmanager
+def numbering_of(config: Any) -> Iterator[None]:
+    """Encloses a run of a node."""
+    info, outer = run_of(config), _running.get()
+    node = local(("numbers", info.checkpoint_ns, info.task_id), _Node)
+    node.resumptions += info.node_attempt == 1
+    for counter in _TASKS, _GRAPHS:
+        object.__setattr__(config["configurable"][SCRATCHPAD], counter, functools.partial(node.next, counter))
+    required("a node").observe_task = _note_task
+    _running.set(_Run(node, info))
+    try:
+        yield
+    finally:
+        _running.set(outer)
 
 
-async def number_of_graph(graph: Any, input: object, config: Any) -> int | None:
+def _run_for(config: Any) -> _Run | None:
+    """A graph with a thread of its own is no part of the node around it."""
+    run, config = _running.get(), ensure_config(config)
+    info = run_of(config) if SCRATCHPAD in config["configurable"] else None
+    return run if run is not None and info is not None and info.task_id == run.info.task_id else None
+
+
+def number_of_graph(graph: Any, input: object, config: Any) -> int | None:
     """Returns None outside a node."""
-    if (run := run_of(config := ensure_config(config))) is None or SCRATCHPAD not in config["configurable"]:
-        return None
-    numbers = numbers_of(run)
-    return await numbers.draw(run, _GRAPHS, numbers.start(graph.get_name(), graph, input), tuple(graph.nodes))
+    run = _run_for(config)
+    return run.draw(_GRAPHS, graph.get_name(), graph, input, tuple(graph.nodes)) if run else None
 
 
 _call: Any = _runner._acall_impl
 
 
-def _call_numbered(result: Any, task: Any, function: Any, input: object, **others: Any) -> Coroutine[Any, Any, Any]:
-    if not in_workflow() or (run := run_of(ensure_config())) is None:
-        plain: Coroutine[Any, Any, Any] = _call(result, task, function, input, **others)
-        return plain
-    numbers = numbers_of(run)
-    start, was_current = numbers.start(getattr(function, "__name__", ""), function, input), numbers.is_current(run)
+def _call_numbered(result: Any, task: Any, function: Any, input: object, **others: Any) -> Coroutine[Any, Any, None]:
+    run = _run_for(None) if in_workflow() else None
+    number = run.draw(_TASKS, getattr(function, "__name__", ""), function, input) if run else None
 
     async def call() -> None:
-        try:
-            # The graph of a run that has raised lasts until the collector frees it, which no replay repeats.
-            is_live = numbers.is_current(run)
-            next_number.set(await numbers.draw(run, _TASKS, start) if was_current else None)
-            if not was_current or is_live != numbers.is_current(run):
-                raise asyncio.CancelledError
-        except WrongState as problem:
-            if not result.done():
-                result.set_exception(problem)
-        except asyncio.CancelledError:
+        # The runner of a graph that has ended lasts until the collector frees it, which no replay repeats.
+        if run and ((run.agent and run.agent.is_ending) or others["futures"]() is None):
             result.cancel()
         else:
+            next_number.set(number)
             await _call(result, task, function, input, **others)
 
     return call()

@@ -148,6 +148,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
     inner = inner if isinstance(inner, BaseTool) else tools.tool(inner)
     if hasattr(type(inner), _WRAPPED):
         check_no_options(inner.name, options, needs_approval, timeout)
+        # The assignment restores the mark that a copy with other metadata lacks.
+        inner.metadata = inner.metadata
         return inner
     function = getattr(inner, "coroutine", None) or getattr(inner, "func", None)
     options, is_local = options.around(function), in_workflow()

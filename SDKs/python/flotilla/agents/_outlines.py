@@ -80,9 +80,9 @@ def is_opaque(value: object) -> bool:
     return not is_container and _leaf(value) is type(value)
 
 
-def is_of_application(value: object) -> bool:
-    """Whether a value's class is neither Python's nor that of an installed package."""
-    name = type(value).__module__
+def is_of_application(declared: object) -> bool:
+    """Whether a class or a function is neither Python's nor that of an installed package."""
+    name = getattr(declared, "__module__", None) or "builtins"
     is_standard = name.partition(".")[0] in sys.stdlib_module_names
     return not is_standard and "-packages/" not in str(getattr(sys.modules.get(name), "__file__", ""))
 
@@ -92,7 +92,7 @@ def plain_objects(value: object) -> list[object]:
     found, pending, seen = [], [value], {id(value)}
     for holder in pending:
         if is_opaque(holder):
-            if not is_of_application(holder):
+            if not is_of_application(type(holder)):
                 continue
             found.append(holder)
             parts: Any = [item for name, item in attributes_of(holder).items() if not name.startswith("_")]
