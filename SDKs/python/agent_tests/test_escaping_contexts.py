@@ -3,9 +3,13 @@
 import asyncio
 import contextvars
 import dataclasses
+import gc
 import logging
 import types
+import weakref
+from typing import Annotated
 
+import httpx
 import pytest
 from pydantic_ai import RunContext
 
@@ -14,11 +18,12 @@ from flotilla import _encoding
 from flotilla.agents._writers import access_of
 from shops import SHOPS, result_of
 from test_context import asker, asker_of
-from test_writers import Shop
+from test_writers import Shop, Wallet
 
 pytestmark = pytest.mark.flotilla
 
 Call = RunContext[Shop]
+aliases = types.SimpleNamespace(Call=Call)
 current = contextvars.ContextVar("current")
 
 
@@ -94,6 +99,24 @@ def a_member_through_a_constructor(ctx):
     Coupons(ctx.deps.log).claim()
 
 
+def through_a_dotted_alias(call: "aliases.Call"):
+    Coupons(call).claim()
+
+
+def through_a_method_on_a_thread(ctx):
+    return asyncio.to_thread(Coupons().claim, ctx.deps)
+
+
+def a_member_through_a_common_name(ctx):
+    coupons = Coupons()
+    coupons.add(ctx.deps.log)
+
+
+def a_member_through_an_attribute(ctx):
+    coupons = Coupons()
+    coupons.log = ctx.deps.log
+
+
 ESCAPES = [each for name, each in list(globals().items()) if "through" in name]
 
 
@@ -120,7 +143,45 @@ def test_a_tool_stays_parallel_if_all_its_uses_of_the_context_are_known():
     def summarise(ctx):
         return ", ".join(ctx.deps.log)
 
-    assert (access_of(search, Shop()), access_of(summarise, Shop())) == (None, "reads")
+    def describe(query: Annotated[str, "Context for the search"]):
+        return HANDLERS[query](query)
+
+    def greet(name):
+        return f"hello {name}"
+
+    assert [access_of(each, Shop()) for each in (search, describe, greet, summarise)] == [None, None, None, "reads"]
+
+
+def test_a_tool_that_passes_a_member_to_a_library_only_reads():
+    async def posts(ctx):
+        async with httpx.AsyncClient() as client:
+            await client.post("/", json=ctx.deps.stock)
+
+    def queries(ctx):
+        ctx.deps.db.orders.list(stock=ctx.deps.stock)
+        Coupons().claim(ctx.deps.spare.cents)
+
+    assert [access_of(each, Shop(spare=Wallet())) for each in (posts, queries)] == ["reads", "reads"]
+
+
+async def test_a_task_that_the_context_keeps_does_not_keep_its_run_in_memory():
+    class Service:
+        def start(self):
+            self._task = asyncio.create_task(asyncio.sleep(0))
+
+    async def act(context, number):
+        context.service.start()
+
+    @flotilla.workflow
+    async def workflow() -> None:
+        services.add(service := Service())
+        await ask(types.SimpleNamespace(service=service, user="ann"))
+
+    ask, services = asker("pydantic-ai", act, 1), weakref.WeakSet()
+    async with flotilla.Node([workflow], memory=True) as node:
+        await (await node.start(workflow)).result()
+    gc.collect()
+    assert not services
 
 
 @pytest.mark.parametrize("name", SHOPS)
@@ -193,20 +254,20 @@ async def test_the_log_names_a_tool_whose_task_changes_the_context_after_its_end
 
 class Cart:
     def __init__(self):
-        self._rows, self._cache = [], {}
+        self._memories, self._cache = [], {}
 
 
-@pytest.mark.parametrize("member", ["_rows", "_cache"])
+@pytest.mark.parametrize("member", ["_memories", "_cache"])
 async def test_the_log_names_a_shared_object_whose_private_data_have_changed(member, caplog):
     async def act(context, number):
-        context.cart._rows.append(1) if member == "_rows" else context.cart._cache.update(a=1)
+        context.cart._memories.append(1) if member == "_memories" else context.cart._cache.update(a=1)
 
     async def workflow(_):
         await ask(types.SimpleNamespace(cart=Cart(), user="ann"))
 
     ask = asker("pydantic-ai", act, 1)
     await result_of(workflow)
-    assert ("cart._rows of an agent's context has changed" in caplog.text) is (member == "_rows")
+    assert ("cart._memories of an agent's context has changed" in caplog.text) is (member == "_memories")
     assert "_cache" not in caplog.text
     caplog.clear()
 

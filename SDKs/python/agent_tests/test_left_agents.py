@@ -93,6 +93,21 @@ async def test_continuing_as_new_lets_the_tool_of_a_running_agent_finish(name, i
     assert await bank.ledger_after(flow) == ["debit", "other", "credit"]
 
 
+async def test_a_cancellation_in_the_cleanup_of_continue_as_new_interrupts_a_tool():
+    async def flow(is_next: bool = False) -> None:
+        if not is_next:
+            task = asyncio.create_task(bank.ask("transfer"))
+            try:
+                await bank.other()
+                await flotilla.continue_as_new(True)
+            finally:
+                task.cancel()
+                await asyncio.wait([task])
+
+    bank = Bank("pydantic-ai")
+    assert await bank.ledger_after(flow) == ["debit", "other"]
+
+
 @pytest.mark.parametrize("is_in_node", [False, True])
 async def test_a_batch_fails_only_after_the_tools_of_its_other_inputs(is_in_node):
     @flotilla.step

@@ -15,6 +15,8 @@ class Continuation:
     def __init__(self, branches: Iterable[Branch]) -> None:
         #: The tasks that have called `continue_as_new`.
         self.callers: set[Branch] = set()
+        #: Whether one of them has ended, and so has cancelled the function.
+        self.ends_main = False
         self._cancellations = {branch: branch.cancelling() for branch in branches}
 
     def is_unwinding(self, branch: Branch) -> bool:

@@ -683,6 +683,7 @@ class Execution(WorkflowLoop):
             if self.handlers is not None and (scope := self.handlers.branch_ended(branch)):
                 del self._scopes[scope]
             if self.continuation is not None and branch in self.continuation.callers and self._main is not None:
+                self.continuation.ends_main = True
                 self.cancel_leftovers([self._main])
         if branch is self._main or self._leftovers is not None:
             self._finish(branch)
@@ -716,7 +717,7 @@ class Execution(WorkflowLoop):
 
     def spares(self, task: object) -> bool:
         """Whether the function has ended or continues as new, and waits for a task without cancelling it."""
-        has_ended = self._leftovers is not None or self.continuation is not None
+        has_ended = self._leftovers is not None or (self.continuation is not None and self.continuation.ends_main)
         return has_ended and self.outlasts_function is not None and self.outlasts_function(task)
 
     def cancel_leftovers(self, tasks: list[Branch]) -> None:

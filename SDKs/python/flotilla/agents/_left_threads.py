@@ -18,6 +18,21 @@ _POLL_SECONDS = 0.02
 class _Mark:
     """Outlives a call only in the context variables of the tasks and callbacks that the call has left."""
 
+    #: The outline at the end of the call.
+    recorded: str | None = None
+
+    def __init__(self, step: str, outline: Callable[[], str]) -> None:
+        self._step, self._outline = step, outline
+
+    def __del__(self) -> None:
+        # `weakref.finalize` would keep a task alive that the context refers to. Another thread may change the copy.
+        with contextlib.suppress(RuntimeError):
+            if self.recorded is not None and self._outline() != self.recorded:
+                warn(
+                    f"a task of step '{self._step}' has changed its context after the call's end, and that change is "
+                    "lost; await the task in the tool"
+                )
+
 
 _mark = ContextVar[_Mark]("flotilla.mark")
 
@@ -25,17 +40,7 @@ _mark = ContextVar[_Mark]("flotilla.mark")
 @contextlib.contextmanager
 def watching_tasks(step: str, outline: Callable[[], str]) -> Iterator[None]:
     """Encloses an attempt. Warns if its copy of the context has another outline when its last task is freed."""
-
-    def check(recorded: str) -> None:
-        # The collector may run this on any thread, while another changes the copy.
-        with contextlib.suppress(RuntimeError):
-            if outline() != recorded:
-                warn(
-                    f"a task of step '{step}' has changed its context after the call's end, and that change is lost; "
-                    "await the task in the tool"
-                )
-
-    token = _mark.set(_Mark())
+    token = _mark.set(_Mark(step, outline))
     try:
         yield
     finally:
@@ -44,7 +49,7 @@ def watching_tasks(step: str, outline: Callable[[], str]) -> Iterator[None]:
     # `watching_threads` has warned of a thread.
     threads = getattr(_attempts.current.get(), "left_threads", None) or ()
     if (left := mark()) is not None and all(each.done() for each in threads):
-        weakref.finalize(left, check, outline())
+        left.recorded = outline()
 
 
 async def await_threads() -> None:

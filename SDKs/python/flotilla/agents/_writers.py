@@ -11,12 +11,14 @@ import enum
 import functools
 import inspect
 import linecache
-import re
 import sys
 import types
-from collections.abc import Callable, Iterator, Mapping
+import typing
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextvars import ContextVar, copy_context
 from typing import Any
+
+from pydantic import BaseModel
 
 from .._guard import allow_io
 from .._steps import Step
@@ -24,13 +26,15 @@ from ._aliases import attributes_of, containers_of, parts_of
 from ._context_locks import Access, is_mutable
 from ._helpers import refers_to
 from ._members import all_members, encoded_members, public_members
+from ._outlines import is_of_application
 from ._shared_locks import Lock
 
 #: The attributes under which the frameworks pass a context.
 _HOLDERS = frozenset({"deps", "context"})
-#: Matches the annotations of the objects that have those attributes.
-_HOLDER_TYPE = re.compile("Context|Runtime")
-_BUILTIN_METHODS = frozenset(name for kind in (str, list, dict, set) for name in vars(kind))
+#: The classes that have those attributes.
+_HOLDER_TYPES = frozenset({"RunContext", "RunContextWrapper", "ToolRuntime", "Runtime"})
+#: These take a function before its arguments.
+_RUNNERS = frozenset({"partial", "run_in_executor", "run_in_threadpool", "run_sync", "submit", "to_thread"})
 _CHANGING_METHODS = frozenset(
     {"add", "appendleft", "clear", "difference_update", "discard", "insert", "pop", "popitem", "popleft", "remove"}
     | {"reverse", "setdefault", "sort", "subtract", "update"}
@@ -71,16 +75,24 @@ def _reach_of(value: object) -> _Reach:
     return _Reach.FLAT if (parts := parts_of(value)) and all(map(is_immutable, parts.values())) else _Reach.DEEP
 
 
+def _is_holder(annotation: Any, scope: dict[str, Any]) -> bool:
+    if isinstance(annotation, str):
+        try:
+            annotation = eval(annotation, scope)
+        except Exception:
+            return any(name in annotation for name in ("Context", "Runtime"))
+    annotation = getattr(annotation, "__value__", annotation)
+    if (origin := typing.get_origin(annotation)) in (typing.Annotated, typing.Union, types.UnionType):
+        return _is_holder(typing.get_args(annotation)[0], scope)
+    return any(each.__name__ in _HOLDER_TYPES for each in getattr(origin or annotation, "__mro__", ()))
+
+
 def _holders_of(tool: types.FunctionType, bound: int) -> Iterator[str]:
     """Yields the parameters that may get the framework's object."""
-    code = tool.__code__
+    code, scope = tool.__code__, tool.__globals__
     for place, name in enumerate(code.co_varnames[bound : code.co_argcount + code.co_kwonlyargcount]):
-        if (annotation := tool.__annotations__.get(name)) is None:
-            is_holder = place == 0 or name == "runtime"
-        else:
-            alias = tool.__globals__.get(annotation) if isinstance(annotation, str) else None
-            is_holder = bool(_HOLDER_TYPE.search(f"{annotation} {getattr(alias, '__value__', alias)}"))
-        if is_holder:
+        annotation = tool.__annotations__.get(name)
+        if (place == 0 or name == "runtime") if annotation in (None, Any, "Any") else _is_holder(annotation, scope):
             yield name
 
 
@@ -168,15 +180,24 @@ class _Search:
         unread = {*callees, *(part for each in callees if each.attr in _APPENDS for part in _receivers(each))}
         owners = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript | ast.Assign)}
         owners |= {node.value for node in nodes if isinstance(node, ast.keyword) and node.arg in _HOLDERS}
+        own_objects = {
+            target.id
+            for whole, value in _assignments(nodes)
+            if self._is_own_object(value, scope, ())
+            for target in ast.walk(whole)
+            if isinstance(target, ast.Name)
+        }
         # `_call` judges the arguments of calls.
-        known = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.keyword)}
+        known = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.keyword | ast.FormattedValue)}
         known |= {each for node in nodes if isinstance(node, ast.Call) for each in node.args}
         for node in nodes:
             match node:
                 case ast.Name(name, ast.Load()) if names.get(name) == _Reach.HOLDER:
                     self.escapes |= node not in known
                 case ast.Call():
-                    self._call(function, scope, node, names)
+                    self._call(function, scope, node, names, own_objects)
+                case ast.Assign([ast.Attribute(ast.Name(name))], value) if name in own_objects:
+                    self.writes |= self._reach(value, names) >= _Reach.FLAT
                 case ast.Return(ast.expr() as value) | ast.Yield(ast.expr() as value) if is_getter:
                     # The search does not follow the context out of a helper that has found it by itself.
                     self.writes |= bool(self._reach(value, names))
@@ -205,27 +226,34 @@ class _Search:
         is_installed = "-packages/" in function.__code__.co_filename or package in sys.stdlib_module_names
         return is_installed and package not in self._packages
 
+    def _is_own(self, declared: object) -> bool:
+        """Whether a value is a function or a class of the application."""
+        if not (inspect.isroutine(declared) or inspect.isclass(declared)):
+            return False
+        return is_of_application(declared) or _package_of(declared) in self._packages - sys.stdlib_module_names
+
     def _bindings(self, nodes: list[ast.AST], names: dict[str, _Reach]) -> Iterator[tuple[str, _Reach]]:
-        for node in nodes:
-            match node:
-                case ast.Assign(targets, value):
-                    pass
-                case ast.AnnAssign(target, value=ast.expr() as value) | ast.NamedExpr(target, value):
-                    targets = [target]
-                case ast.For(each, value) | ast.comprehension(each, value) | ast.withitem(value, ast.expr() as each):
-                    targets = [ast.Tuple([each])]
-                case ast.Match(value, cases):
-                    patterns = [
-                        part for each in cases for part in ast.walk(each.pattern) if getattr(part, "name", None)
-                    ]
-                    targets = [ast.Tuple([ast.Name(vars(each)["name"], ast.Store()) for each in patterns])]
-                case _:
-                    continue
-            reach = self._reach(value, names)
-            for whole in targets if reach else ():
-                for part in ast.walk(whole):
-                    if isinstance(part, ast.Name) and isinstance(part.ctx, ast.Store):
-                        yield part.id, reach if part is whole else self._derived(reach)
+        for whole, value in _assignments(nodes):
+            for part in ast.walk(whole) if (reach := self._reach(value, names)) else ():
+                if isinstance(part, ast.Name) and isinstance(part.ctx, ast.Store):
+                    yield part.id, reach if part is whole else self._derived(reach)
+
+    def _is_own_object(self, node: ast.AST, scope: Mapping[str, object], known: Collection[str]) -> bool:
+        """Whether a value comes from a function or a class of the application."""
+        match node:
+            case ast.Call(maker):
+                return self._is_own(_resolved(maker, scope))
+            case ast.Await(inner) | ast.Attribute(inner):
+                return self._is_own_object(inner, scope, known)
+        return isinstance(node, ast.Name) and node.id in known
+
+    def _value_of(self, node: ast.AST, names: dict[str, _Reach]) -> object:
+        """Returns the part of the context that a chain of fields names, or None."""
+        if not isinstance(node, ast.Attribute):
+            return None
+        if self._reach(node.value, names) == _Reach.CONTEXT:
+            return public_members(self._context).get(node.attr)
+        return (parts_of(self._value_of(node.value, names)) or {}).get(node.attr)
 
     def _derived(self, reach: _Reach) -> _Reach:
         """Returns the reach of a value that is computed from another."""
@@ -241,7 +269,8 @@ class _Search:
                     return _Reach.CONTEXT if name in _HOLDERS else _Reach.NOTHING
                 if reach == _Reach.CONTEXT and (name in self._members or name.startswith("_")):
                     return self._members.get(name, _Reach.NOTHING)
-                return self._derived(reach)
+                is_scalar = reach == _Reach.DEEP and isinstance(self._value_of(node, names), str | int | float)
+                return _Reach.NOTHING if is_scalar else self._derived(reach)
             case ast.Subscript(owner):
                 return self._derived(self._reach(owner, names))
             case ast.Compare() | ast.JoinedStr():
@@ -255,7 +284,23 @@ class _Search:
         reach = max((self._reach(each, names) for each in ast.iter_child_nodes(node)), default=_Reach.NOTHING)
         return reach if is_alias else self._derived(reach)
 
-    def _call(self, caller: Any, scope: Mapping[str, object], call: ast.Call, names: dict[str, _Reach]) -> None:
+    def _call(
+        self, caller: Any, scope: Mapping[str, object], call: ast.Call, names: dict[str, _Reach], own_objects: set[str]
+    ) -> None:
+        def may_change(callee: object, node: ast.AST, given: Collection[_Reach]) -> bool:
+            """A function that is chosen at run time may do anything, and so may an object that keeps what it gets."""
+            if (reach := max(given, default=_Reach.NOTHING)) < _Reach.FLAT or isinstance(node, ast.Constant):
+                return False
+            if reach == _Reach.CONTEXT and (callee is None or inspect.isclass(callee)):
+                return True
+            if callee is None:
+                return not isinstance(node, ast.Attribute) or self._is_own_object(node, scope, own_objects)
+            if inspect.isclass(callee):
+                # A model copies a list or a dict.
+                members = () if issubclass(callee, BaseModel) else vars(callee).items()
+                return self._is_own(callee) and any(inspect.isfunction(each) for key, each in members if key[:1] != "_")
+            return self._is_own(callee)
+
         positional = [self._reach(each, names) for each in call.args]
         named = {each.arg: self._reach(each.value, names) for each in call.keywords if each.arg}
         name = getattr(call.func, "attr", getattr(call.func, "id", ""))
@@ -289,27 +334,32 @@ class _Search:
         is_builtin = isinstance(call.func, ast.Name) and name in vars(builtins) and callee is None
         if is_due and not self.visit(callee, positional, named):
             self.escapes |= _Reach.HOLDER in given and not (is_builtin and name not in ("getattr", "vars", "map"))
-            self.writes |= not is_builtin and self._may_change(callee, name, max(given, default=_Reach.NOTHING))
-        # `asyncio.to_thread` and its like take a function before its arguments.
+            self.writes |= not is_builtin and may_change(callee, call.func, given)
         for place, each in enumerate(call.args[:2]):
-            if any(positional[place + 1 :]):
-                self.visit(_resolved(each, scope), positional[place + 1 :], named)
-
-    def _may_change(self, callee: object, name: str, given: _Reach) -> bool:
-        """Judges a call that the search has not followed."""
-        # A function that is chosen at run time may do anything, and so may an object that keeps what it gets.
-        if callee is None:
-            return given == _Reach.CONTEXT or (given >= _Reach.FLAT and name not in _BUILTIN_METHODS)
-        if inspect.isclass(callee):
-            methods = [each for base in callee.__mro__ for key, each in vars(base).items() if key[:1] != "_"]
-            has_own = any(inspect.isfunction(each) and not self._is_library(each) for each in methods)
-            return given == _Reach.CONTEXT or (given >= _Reach.FLAT and has_own)
-        function = getattr(callee, "__func__", callee)
-        return given >= _Reach.FLAT and inspect.isfunction(function) and not self._is_library(function)
+            if any(rest := positional[place + 1 :]) and not self.visit(found := _resolved(each, scope), rest, named):
+                self.writes |= name in _RUNNERS and not positional[place] and may_change(found, each, rest)
 
     def is_in_variable(self) -> bool:
         """Whether any code can find the context in a `ContextVar`."""
         return any(id(each) in self._parts and type(each) is not tuple for each in copy_context().values())
+
+
+def _assignments(nodes: list[ast.AST]) -> Iterator[tuple[ast.AST, ast.AST]]:
+    """Yields each target with its value. One that gets only a part of the value is in a tuple."""
+    for node in nodes:
+        match node:
+            case ast.Assign(targets, value):
+                pass
+            case ast.AnnAssign(target, value=ast.expr() as value) | ast.NamedExpr(target, value):
+                targets = [target]
+            case ast.For(each, value) | ast.comprehension(each, value) | ast.withitem(value, ast.expr() as each):
+                targets = [ast.Tuple([each])]
+            case ast.Match(value, cases):
+                patterns = [part for each in cases for part in ast.walk(each.pattern) if getattr(part, "name", None)]
+                targets = [ast.Tuple([ast.Name(vars(each)["name"], ast.Store()) for each in patterns])]
+            case _:
+                continue
+        yield from ((whole, value) for whole in targets)
 
 
 def _package_of(declared: object) -> str:
