@@ -1,6 +1,7 @@
 """A deploy that changes the questions of a graph while a user has one to answer."""
 
 import asyncio
+import contextlib
 import uuid
 
 import pytest
@@ -8,8 +9,9 @@ from langgraph.graph import START, StateGraph
 from langgraph.types import Command, interrupt
 
 import flotilla
-from flotilla import _encoding, langgraph
-from shops import deploy, deployed, echo, reason_for_pause
+from flotilla import langgraph
+from flotilla.agents import ApprovalRequest, answer
+from shops import deploy, deployed, echo, events_of, reason_for_pause
 
 pytestmark = pytest.mark.flotilla
 
@@ -99,12 +101,19 @@ async def test_an_answer_does_not_go_to_an_added_question(before, after, thread)
     assert charged == []
 
 
-@pytest.mark.parametrize("after", [{"send": ship}, {"prepare": prepare, "ship": ship}, {"ship": edited}])
-async def test_a_question_keeps_its_answer_if_it_is_moved_or_edited(after, caplog):
-    _encoding.warn.cache_clear()
+@pytest.mark.parametrize("after", [{"send": ship}, {"prepare": prepare, "ship": ship}])
+async def test_a_question_keeps_its_answer_if_it_is_moved(after):
     async with deployed({"nodes": {"ship": ship}}, {"nodes": after}, asking()) as run:
         assert await run.result() == ["yes"]
-    assert ("another value than when it was shown" in caplog.text) == (edited in after.values())
+
+
+async def test_an_edited_question_gets_the_answer_once_an_operator_accepts_that():
+    async with deployed({"nodes": {"ship": ship}}, {"nodes": {"ship": edited}}, asking()) as run:
+        assert "another value than when it was shown" in await reason_for_pause(run)
+        await run.resume(accept=True)
+        with contextlib.suppress(flotilla.AlreadyCompleted):
+            await answer(run, (await events_of(run, ApprovalRequest, 1))[0].id, True)
+        assert await run.result() == ["yes"]
 
 
 async def test_a_question_after_a_retry_may_follow_one_of_the_failures_handler():

@@ -11,7 +11,7 @@ from .._decoding import parse
 from .._encoding import Duration, encode, seconds
 from .._execution import required, running
 from .._messages import Awakeable, awakeable
-from .._records import checkpoint, uuid
+from .._records import checkpoint, now, uuid
 from .._runs import Run
 from .._session import path
 from .._shield import shield
@@ -53,7 +53,14 @@ async def approval(
     with noting():
         await decisions().move_on()
         origin.set(enclosing_origin() + (call_id := str(call_id or "")))
-        return await _ask(name, arguments, call_id, timeout)
+        if not (outcome := await _ask(name, arguments, call_id, timeout)):
+            await record_answer()
+        return outcome
+
+
+async def record_answer() -> None:
+    """Follows an answer that may be a refusal. The engine starts no new step while a replay lacks this record."""
+    await now("flotilla.answer")
 
 
 async def approve(call: ToolCall, timeout: Duration | None, context: object = None) -> ApprovalAnswer:
@@ -103,12 +110,12 @@ async def _ask(name: str, arguments: object, call_id: str, timeout: Duration | N
 async def _check_place(name: str, arguments: str) -> None:
     """Pauses the run if a new request takes the place of a recorded one. The recorded ones may change their order."""
     execution, own_place = required("an approval"), count(f"approval:{name}")
-    now = execution.time()
-    recorded, time = await decisions().fixed(f"approval:{name}", [arguments, now])
+    moment = execution.time()
+    recorded, time = await decisions().fixed(f"approval:{name}", [arguments, moment])
     if await decisions().fixed(f"approval:{name}:{arguments}", own_place) != own_place or recorded == arguments:
         return
     # A call that an operator's retry has redone may lead to a new request, which comes later.
-    if now <= time:
+    if moment <= time:
         execution.doubt(
             f"approval '{name}' has other arguments than its recorded request, so the answer to that one would not "
             "count; look for a deploy, a clock, a random value or a loop over a set"

@@ -35,7 +35,7 @@ from .._execution import in_workflow, running
 from ..errors import WrongState
 from . import _langgraph_chains, _langgraph_numbers, _langgraph_sends
 from ._agent_runs import AgentRun, ends_agent, proceed
-from ._approvals import Requests, enclosing_requests
+from ._approvals import Requests, enclosing_requests, record_answer
 from ._calls import is_in_agent_step, refuse, refuse_in_step
 from ._endings import endings
 from ._langgraph_answers import answers_of
@@ -177,6 +177,7 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
             interrupt_ids().check(thread_of(self.config), answers)
         if self.checkpointer and not self.is_nested:
             _check_resumable(self.checkpointer, self.checkpoint_config)
+            await record_answer()
     if in_workflow() and self.checkpointer and not self.is_nested:
         _check_checkpoint(self.checkpointer, self.checkpoint_config)
     if in_workflow():

@@ -124,7 +124,7 @@ class InterruptIDs:
                     "answer to that; guard an added question with flotilla.patched, or roll back"
                 )
             else:
-                self._compare(own.subject, recorded)
+                self._compare(own.subject, recorded, is_review=calls is not None)
 
     async def _takes_place_of_another(self, own: _Question) -> bool:
         """A resumption without an ID answers whichever interrupt its thread has."""
@@ -138,8 +138,8 @@ class InterruptIDs:
         # A thread's ID may be random.
         return own.replaces(*overall) and not is_undone(time, retries)
 
-    def _compare(self, subject: list[str], recorded: list[str]) -> None:
-        """A deploy may edit either the input or the value, but not to that of another interrupt."""
+    def _compare(self, subject: list[str], recorded: list[str], is_review: bool) -> None:
+        """A deploy may edit the input, or the wording of a review, but not to that of another interrupt."""
         changes = [(new, old) for new, old in zip(subject, recorded, strict=True) if new != old]
         self._changed.update(new for new, _ in changes)
         self._former.update(old for _, old in changes)
@@ -149,9 +149,11 @@ class InterruptIDs:
                 "another one; look for a deploy, a clock, a random value or a loop over a set"
             )
         elif subject[1] != recorded[1]:
-            required("a graph").suspect(
-                "an interrupt has another value than when it was shown, and gets the answer to the former one"
-            )
+            change = "an interrupt has another value than when it was shown, and gets the answer to the former one"
+            if is_review:
+                required("a graph").suspect(change)
+            else:
+                required("a graph").doubt(f"{change}; that suits an edit of its wording, but not another question")
 
     def check(self, thread: str, answered: Iterable[str]) -> None:
         """LangGraph would drop an answer to an ID that it does not know in this thread."""

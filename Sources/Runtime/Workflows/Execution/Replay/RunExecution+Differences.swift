@@ -44,6 +44,12 @@ extension RunExecution {
         try checkRace("starts \(call.kind) \(call.key)")
         try checkNewBranchErrors()
         if call.isEffectOrSignal { try checkRestoredPatches("starts step \(call.key)") }
+        if call.isEffectOrSignal, state.withLock({ $0.unclaimed.hasAnswerOfPerson }) {
+            throw pause(
+                "this code starts step \(call.key) without having reached a recorded denial, or the answer to an "
+                    + "interrupt, so it may do what a person has refused",
+                remedy: "roll back, or guard the change with 'patched'", accepting: "starts the call")
+        }
         guard let later else {
             if call.isEffectOrSignal {
                 try checkAnnouncedContinuation("starts step \(call.key)")

@@ -29,6 +29,8 @@ struct UnclaimedRecords {
 
     /// The records of `now`, `random` and `uuid` that follow another of their name.
     private var values: [RecordKey: Int64] = [:]
+    /// The markers for `hasAnswerOfPerson`, claimed or not.
+    private var answers: [RecordKey] = []
     /// The records before the baseline, while it is not known which of them the code has dropped.
     private var exempt: [RecordKey: Int64] = [:]
     /// The records that were exempt, and that the code of that time dropped or differed from.
@@ -113,6 +115,9 @@ struct UnclaimedRecords {
                 !key.name.text.hasPrefix(StepKey.patchPrefix + StepKey.sdkPatchPrefix)
             {
                 recentPatches.insert(RecordKey(.step, key))
+            }
+            if key.isValue, key.name.text.utf8.contains("flotilla.answer".utf8) {
+                answers.append(RecordKey(.step, key))
             }
             if key.occurrence > 0, key.isValue { values[RecordKey(.step, key)] = step.recordedAt }
         }
@@ -208,6 +213,9 @@ struct UnclaimedRecords {
     func steps(startingWith prefix: String) -> [RecordKey] {
         [times, passed].flatMap { $0.keys.filter { $0.kind == .step && $0.key.name.text.hasPrefix(prefix) } }.sorted()
     }
+
+    /// Whether the function has not reached a marker that the adapters of agents record after a possible refusal.
+    var hasAnswerOfPerson: Bool { answers.contains(where: has) }
 
     /// Removes and returns a value that the position has passed, although a call has taken an earlier one of its name.
     mutating func takeShiftedValue(at position: Int64, _ names: CallNames) -> RecordKey? {
