@@ -1,6 +1,5 @@
 """The messages of the state that a plain tool of LangGraph returns or changes."""
 
-import collections
 import dataclasses
 
 import pydantic
@@ -172,14 +171,3 @@ async def test_a_past_handoff_keeps_a_single_message_that_a_deploy_has_removed()
     graph = StateGraph(MessagesState).add_node("triage", create_agent(chat(), [act])).add_edge(START, "triage")
     graph.add_node("billing", lambda given: {"messages": [("user", f"got {given['first'].content}")]})
     assert (await after_deploy(graph.compile(), ["old"], []))[-1] == "got old"
-
-
-async def test_a_result_whose_queue_would_lose_its_limit_is_refused():
-    @tool
-    async def recent() -> object:
-        """Lists."""
-        return collections.deque([1], maxlen=2)
-
-    async with started(lambda _: recent.ainvoke({}), replays=False) as run:
-        with pytest.raises(flotilla.RunFailed, match="would change"):
-            await run.result()

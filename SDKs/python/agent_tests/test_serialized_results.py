@@ -11,12 +11,16 @@ import zoneinfo
 from pathlib import Path
 
 import pytest
+from langchain_core.messages import AIMessage
 from langgraph.checkpoint.serde import _msgpack
 from langgraph.types import Command
 from pydantic import BaseModel
 
 import flotilla
 from flotilla.agents._langgraph_results import dump, load
+from shops import result_of
+
+pytestmark = pytest.mark.flotilla
 
 NOON = datetime.datetime(2027, 7, 1, 12, tzinfo=zoneinfo.ZoneInfo("Europe/Paris"))
 
@@ -78,9 +82,17 @@ class Flight(BaseModel):
         collections.Counter("aab"),
         collections.OrderedDict(b=NOON, a=1),
         collections.defaultdict(list, a=[1]),
-        collections.deque([1], 3),
+        collections.deque([NOON], 3),
     ],
 )
 def test_a_command_keeps_the_zones_classes_and_limits_of_standard_values(value):
     recorded = json.loads(json.dumps(dump(Command(update={"value": value}))))
     assert repr(load(recorded).update["value"]) == repr(value)
+
+
+async def test_a_step_may_return_the_text_of_a_message():
+    @flotilla.step
+    async def summary() -> str:
+        return AIMessage("short").text
+
+    assert await result_of(lambda _: summary()) == "short"

@@ -175,6 +175,8 @@ class Codec:
                 warn(f"{self._what or 'a value'} comes back changed: {loss}")
             are_rivals = any(kind in classes and other in classes for classes in self._choices)
             is_asked_for = not are_rivals and (kind in _PLAIN or kind in (tuple, set, bytes))
+            # LangChain hands out a message's text in this class, which adds only a deprecated call.
+            is_asked_for |= (kind.__name__, other) == ("TextAccessor", str)
             if is_asked_for or kind is other or not _is_equal(item, new):
                 continue
             text = f"{kind.__qualname__} becomes {other.__qualname__}"

@@ -18,8 +18,8 @@ def losses_of(value: Any) -> dict[str, Any]:
     """Returns JSON for `repaired`, which is empty for most values."""
     if isinstance(value, datetime) and isinstance(value.tzinfo, ZoneInfo) and value.tzinfo.key:
         return {"zone": value.tzinfo.key}
-    if type(value) is collections.deque and value.maxlen is not None:
-        return {"maxlen": value.maxlen}
+    if type(value) is collections.deque:
+        return losses_of([*value]) | ({} if value.maxlen is None else {"maxlen": value.maxlen})
     parts = (parts_of(value) or {}) if not isinstance(value, type) else {}
     inner = {str(key): lost for key, item in parts.items() if type(item) not in SCALARS and (lost := losses_of(item))}
     losses: dict[str, Any] = {"parts": inner} if inner else {}
@@ -34,8 +34,8 @@ def repaired(value: Any, losses: dict[str, Any]) -> Any:
     if "zone" in losses and isinstance(value, datetime):
         with allow_io():
             return value.astimezone(ZoneInfo(losses["zone"]))
-    if "maxlen" in losses and isinstance(value, collections.deque):
-        return collections.deque(value, losses["maxlen"])
+    if losses and isinstance(value, collections.deque):
+        return collections.deque(repaired([*value], losses), losses.get("maxlen"))
     if (inner := losses.get("parts")) and (parts := parts_of(value)):
         value = fill(value, {key: repaired(item, inner.get(str(key), {})) for key, item in parts.items()}, value)
     if "empty" in losses and isinstance(value, dict):
