@@ -1,6 +1,7 @@
 """`def` tools share the slots of `def` steps."""
 
 import asyncio
+import contextlib
 import dataclasses
 import itertools
 import threading
@@ -209,4 +210,18 @@ async def test_the_timeout_of_an_attempt_does_not_wait_for_the_tools_thread(name
         assert (await result_of(ask, "watched")).lower() == "done: true"
     finally:
         is_released.set()
+    caplog.clear()
+
+
+@pytest.mark.parametrize("name", ["openai-agents", "langgraph"])
+async def test_a_tool_that_raises_stop_iteration_fails(name, caplog):
+    def find() -> str:
+        return next(iter(()))
+
+    async def ask(script):
+        with contextlib.suppress(RuntimeError):
+            await SHOPS[name](find)(script)
+        return "ended"
+
+    assert await result_of(ask, "find") == "ended"
     caplog.clear()

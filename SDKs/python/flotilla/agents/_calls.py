@@ -27,7 +27,7 @@ from ..errors import (
     Unencodable,
     WrongState,
 )
-from ._agent_runs import UNRECORDED, interrupted, noting, origin, proceed, run_tool, unrepeated
+from ._agent_runs import UNRECORDED, interrupted, noting, origin, owner, proceed, run_tool, unrepeated
 from ._approvals import withdrawable
 from ._captures import watching_captures
 from ._context import Changes, lost, own_context
@@ -50,6 +50,7 @@ from ._events import (
 from ._left_threads import watching_tasks, watching_threads
 from ._outlines import outline
 from ._overtaken import Turn
+from ._repeated_keys import Repeats, own_part
 from ._replay import digest, retried_failures, settled
 from ._retries import retry_after
 from ._tool_threads import thread_slot
@@ -280,7 +281,7 @@ async def _record(
                 if used:
                     warn(f"step '{name}' has raised {type(problem).__name__}, and has lost the usage of its delegates")
                 raise
-            raise CallFailed(problem, changed, response, used, arguments) from without_inputs(problem)
+            raise CallFailed(problem, changed, response, used, arguments, own_part()) from without_inputs(problem)
         # A model or a tool may return any number, and the engine refuses some.
         outcome = {"json": json.dumps(result)} if has_large_number(result) else {"result": result}
         outcome |= {key: item for key, item in {"response": response, "arguments": arguments}.items() if item}
@@ -364,7 +365,7 @@ async def call_tool(
     else:
         call = dataclasses.replace(call, arguments=recordable(call.arguments))
 
-    hides_delegates = options.inline and not shows_data
+    agent, hides_delegates = owner(), options.inline and not shows_data
 
     async def announced() -> Any:
         if show:
@@ -383,19 +384,21 @@ async def call_tool(
                 await events.emit(ToolResult(call.call_id, call.name, text, shown[1]))
         return result
 
-    async def attempt() -> Any:
+    async def attempt(repeats: Repeats) -> Any:
         _check_arguments(call.name)
+        repeats.inherit_key()
         may_write = context is not None and access.get() not in (None, "reads")
         async with thread_slot() if is_blocking else contextlib.nullcontext():
             with watching_threads(call.name) if may_write else contextlib.nullcontext():
                 return await announced()
 
     async def as_step(turn: Turn | None) -> Any:
-        changes = Changes(context)
+        changes, repeats = Changes(context), Repeats(call.name, identity, agent)
+        tool = functools.partial(attempt, repeats)
         try:
-            with noting():
+            with noting(), repeats.noting_failure():
                 name, overlaps = f"tool:{call.name}", not takes_turns(context)
-                return await _record(name, attempt, options, identity, changes, origin.get(), usage, direct, overlaps)
+                return await _record(name, tool, options, identity, changes, origin.get(), usage, direct, overlaps)
         except Exception:
             if turn is not None and not required("a tool").is_over:
                 await turn.note_failure(changes)

@@ -32,7 +32,13 @@ class CallFailed(Exception):
     """The recorded form of the exception that it is raised from."""
 
     def __init__(
-        self, problem: Exception, changes: dict[str, Any], response: str, usage: object = None, arguments: str = ""
+        self,
+        problem: Exception,
+        changes: dict[str, Any],
+        response: str,
+        usage: object = None,
+        arguments: str = "",
+        key: str = "",
     ) -> None:
         for size in _MEMBER_SIZES:
             super().__init__(_cut(f"{type(problem).__name__}: {without_inputs(problem)}", size))
@@ -41,7 +47,7 @@ class CallFailed(Exception):
                 break
         #: None stands for changes that are too large for a failure.
         self.changes = changes if len(json.dumps(changes)) <= _CHANGES_MAX else None
-        self.usage = usage
+        self.usage, self.key = usage, key
 
 
 def original(problem: BaseException) -> BaseException:

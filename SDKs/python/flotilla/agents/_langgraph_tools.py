@@ -53,6 +53,7 @@ from ._langgraph_streams import is_hidden
 from ._mcp_errors import check_answered
 from ._members import encoded_members, unchangeable
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
+from ._repeated_keys import DirectCall, direct_call
 from ._replay import digest
 from ._subjects import SECRET, subject_of
 from ._tool_threads import has_slot, to_thread
@@ -117,14 +118,8 @@ def install() -> None:
     """Lets the search for changes follow nested graphs, and gives `def` tools their threads."""
 
     async def run(executor: Any, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        def checked() -> Any:
-            # A future refuses this exception.
-            try:
-                return function(*args, **kwargs)
-            except StopIteration as error:
-                raise RuntimeError from error
-
-        return await (to_thread(checked) if has_slot() else run_in_executor(executor, function, *args, **kwargs))
+        start: Any = to_thread if has_slot() else functools.partial(run_in_executor, executor)
+        return await start(function, *args, **kwargs)
 
     vars(tools.base)["run_in_executor"] = run
     tool_finders.append(_tools_of)
@@ -209,7 +204,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         async def start() -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
             decision = "invalid" if arguments is None else "inline" if options.inline else "step"
-            if (refusal := await denial(call, decision, use=access_of(source, context, is_ambient=True))) is not None:
+            if (refusal := await denial(call, decision, use=access_of(source, context))) is not None:
                 return _Denied(refusal)
             if options.at_most_once:
                 check_start(node, call.name, identity)
@@ -276,7 +271,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 state.merge(call.name, loaded, edits, run and (run.task_id, versioned), run)
             return loaded
 
-        outer_place, place = own_place.get(), 0
+        outer_place, outer_call, place = own_place.get(), direct_call.get(), 0
         if not decisions().expects(call):
             key = digest([call.name, call.arguments, injected, enclosing_origin()])
             place = await once(
@@ -286,6 +281,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 lambda: place_of(call.name, key, None, context, settings_of(config)),
             )
         own_place.set(f"#{place}" if place else "")
+        direct_call.set(None if decisions().expects(call) else _direct_call(identity + binding, node, kwargs, context))
         try:
             asking = functools.partial(approve, call, timeout)
             if needs_approval and not (answer := await once(config, "approval", identity, asking, detail=binding)):
@@ -294,6 +290,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             return await (result() if options.inline else with_callbacks(self, tool_input, kwargs, result))
         finally:
             own_place.set(outer_place)
+            direct_call.set(outer_call)
 
     def _to_args_and_kwargs(self: BaseTool, *args: Any, **kwargs: Any) -> Any:
         positional, named = base._to_args_and_kwargs(self, *args, **kwargs)
@@ -301,6 +298,13 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         return positional, named
 
     return extended(inner, "tool", run, ainvoke, arun, _to_args_and_kwargs)
+
+
+def _direct_call(identity: str, node: Any, options: dict[str, Any], context: object) -> DirectCall:
+    """LangChain tags the callbacks of a chain's later attempts."""
+    run, tags = run_of(node), getattr(options.get("callbacks"), "tags", ())
+    attempts = getattr(run, "node_attempt", 1), *(each for each in tags if each.startswith("retry:attempt:"))
+    return DirectCall((identity, getattr(run, "task_id", None), id(context)), attempts)
 
 
 def _given(tool: BaseTool, input: Any) -> Any:

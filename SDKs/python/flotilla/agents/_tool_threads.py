@@ -47,6 +47,10 @@ class _Slot:
         if function is not None and outcome is not None and outcome.set_running_or_notify_cancel():
             try:
                 report = functools.partial(outcome.set_result, function())
+            except StopIteration as problem:
+                # A future of asyncio refuses this exception, and would never end.
+                (error := RuntimeError("a tool has raised StopIteration")).__cause__ = problem
+                report = functools.partial(outcome.set_exception, error)
             except BaseException as problem:
                 report = functools.partial(outcome.set_exception, problem)
         # The next call of the run can then take this thread.

@@ -1,0 +1,84 @@
+"""The idempotency key of a tool call that its framework repeats."""
+
+import contextlib
+
+import pytest
+from langchain.agents import create_agent
+from langchain.agents.middleware import ToolRetryMiddleware
+from langgraph.graph import START, StateGraph
+from langgraph.types import RetryPolicy
+
+import flotilla
+from flotilla import _encoding
+from flotilla.langgraph import tool
+from shops import result_of
+from test_langgraph import chat, output
+
+pytestmark = pytest.mark.flotilla
+
+
+def charging(keys, error=ConnectionError, failures=2):
+    @tool
+    async def charge() -> str:
+        """Loses its first answers."""
+        keys.append(flotilla.current_step().idempotency_key)
+        if len(keys) <= failures:
+            raise error("lost")
+        return "paid"
+
+    return charge
+
+
+def retrying(charge):
+    return output(create_agent(chat(), [charge], middleware=[ToolRetryMiddleware(initial_delay=0.01)]))
+
+
+async def test_retry_middleware_keeps_the_key_and_the_models_next_call_has_another():
+    await result_of(retrying(charging(keys := [])), "charge;charge")
+    assert keys[0] == keys[1] == keys[2] != keys[3]
+
+
+async def test_the_retry_of_a_chain_keeps_the_key():
+    charge = charging(keys := [])
+    await result_of(lambda _: charge.with_retry().ainvoke({}))
+    assert keys == keys[:1] * 3
+
+
+def graph_of(node):
+    policy = RetryPolicy(initial_interval=0.01)
+    graph = StateGraph(dict).add_node(node, retry_policy=policy).add_edge(START, node.__name__).compile()
+    return lambda _: graph.ainvoke({})
+
+
+async def test_the_retry_of_a_node_keeps_the_key():
+    async def pay(_):
+        await charge.ainvoke({})
+
+    charge = charging(keys := [])
+    await result_of(graph_of(pay))
+    assert keys == keys[:1] * 3
+
+
+@pytest.mark.parametrize("is_node", [False, True])
+async def test_a_later_call_of_workflow_code_has_its_own_key(is_node):
+    async def monthly(_):
+        for _ in range(2):
+            with contextlib.suppress(ConnectionError):
+                await charge.ainvoke({})
+
+    charge = charging(keys := [])
+    await result_of(graph_of(monthly) if is_node else monthly)
+    assert len({*keys}) == 2
+
+
+@flotilla.error
+class DeclinedError(Exception):
+    pass
+
+
+async def test_the_log_names_a_repeat_whose_failure_has_not_kept_the_key(caplog):
+    _encoding.warn.cache_clear()
+    await result_of(retrying(charging(keys := [], DeclinedError, 1)), "charge")
+    assert len({*keys}) == 2
+    assert ["with another idempotency key" in each for each in caplog.messages if "key" in each] == [True]
+    caplog.clear()
