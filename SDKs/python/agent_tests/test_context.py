@@ -171,6 +171,7 @@ async def test_the_tools_of_a_context_with_a_lock_see_each_others_changes(name: 
     assert await result_of(shop) == 3
 
 
+@pytest.mark.usefixtures("hidden_changes")
 async def test_a_change_through_a_bound_method_or_a_private_alias_is_recorded() -> None:
     async def act(basket: Basket, number: int) -> None:
         basket.client("a")

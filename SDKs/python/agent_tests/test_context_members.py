@@ -491,3 +491,21 @@ async def test_a_field_keeps_its_class_although_equality_ignores_it() -> None:
 
     ask = asker("openai-agents", act, 1)
     assert await result_of(shop) == 5
+
+
+async def test_the_log_names_a_nested_helper_that_changes_the_original_context(caplog) -> None:
+    class Shelf:
+        def __init__(self, inner: object) -> None:
+            self.inner = inner
+
+    async def act(basket: Basket, number: int) -> None:
+        basket.client.inner.inner.append("a")
+
+    async def shop(_: str) -> None:
+        await ask(with_helper(lambda own: Shelf(Shelf(own.items))))
+
+    ask = asker("openai-agents", act, 1)
+    _encoding.warn.cache_clear()
+    await result_of(shop)
+    assert "client of an agent's context has changed" in caplog.text
+    caplog.clear()

@@ -1,10 +1,12 @@
 """Tools that hand their context to code which the search for changes cannot follow."""
 
 import asyncio
+import contextlib
 import contextvars
 import dataclasses
 import gc
 import logging
+import sqlite3
 import types
 import weakref
 from typing import Annotated
@@ -117,12 +119,49 @@ def a_member_through_an_attribute(ctx):
     coupons.log = ctx.deps.log
 
 
+def a_member_through_a_nested_service(ctx):
+    ctx.deps.db.billing.coupons.claim(ctx.deps.log)
+
+
+def a_member_through_a_registry(ctx, kind: str):
+    SERVICES[kind].claim(ctx.deps.log)
+
+
+def a_member_through_a_lookup(ctx, kind: str):
+    SERVICES.get(kind).claim(ctx.deps.log)
+
+
+def a_member_through_an_alias_of_a_service(ctx):
+    service = coupons
+    service.claim(ctx.deps.log)
+
+
+def a_member_through_keywords(ctx):
+    coupons.claim(**{"log": ctx.deps.log})
+
+
+def a_member_through_its_method(ctx):
+    add = ctx.deps.log.append
+    add("used")
+
+
+def a_member_through_a_callback(ctx):
+    ctx.deps.db(ctx.deps.log)
+
+
+def through_a_call_of_the_context(ctx):
+    ctx.deps("used")
+
+
+coupons = Coupons()
+SERVICES = {"eu": coupons}
 ESCAPES = [each for name, each in list(globals().items()) if "through" in name]
 
 
 @pytest.mark.parametrize("function", ESCAPES)
 def test_a_tool_may_change_what_it_hands_to_unknown_code(function):
-    assert access_of(function, Shop()) == "writes"
+    services = types.SimpleNamespace(billing=types.SimpleNamespace(coupons=coupons))
+    assert access_of(function, Shop(db=services)) == "writes"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -132,7 +171,7 @@ class Tenant:
 
 @pytest.mark.parametrize("context", [Tenant(), "acme", object(), types.SimpleNamespace(db=object())])
 def test_such_a_tool_stays_parallel_if_its_context_cannot_change(context):
-    assert access_of(through_a_constructor, context) is None
+    assert access_of(through_a_constructor, context) == "reads"
 
 
 def test_a_tool_stays_parallel_if_all_its_uses_of_the_context_are_known():
@@ -149,7 +188,7 @@ def test_a_tool_stays_parallel_if_all_its_uses_of_the_context_are_known():
     def greet(name):
         return f"hello {name}"
 
-    assert [access_of(each, Shop()) for each in (search, describe, greet, summarise)] == [None, None, None, "reads"]
+    assert [access_of(each, Shop()) for each in (search, describe, greet, summarise)] == ["reads"] * 4
 
 
 def test_a_tool_that_passes_a_member_to_a_library_only_reads():
@@ -158,10 +197,11 @@ def test_a_tool_that_passes_a_member_to_a_library_only_reads():
             await client.post("/", json=ctx.deps.stock)
 
     def queries(ctx):
-        ctx.deps.db.orders.list(stock=ctx.deps.stock)
+        ctx.deps.db.cursor().execute("", ctx.deps.stock)
         Coupons().claim(ctx.deps.spare.cents)
 
-    assert [access_of(each, Shop(spare=Wallet())) for each in (posts, queries)] == ["reads", "reads"]
+    with contextlib.closing(sqlite3.connect(":memory:")) as db:
+        assert [access_of(each, Shop(spare=Wallet(), db=db)) for each in (posts, queries)] == ["reads", "reads"]
 
 
 async def test_a_task_that_the_context_keeps_does_not_keep_its_run_in_memory():

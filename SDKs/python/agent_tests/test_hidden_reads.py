@@ -135,3 +135,20 @@ async def test_an_inline_tool_keeps_its_place_between_the_other_calls(name, has_
     else:
         agent = runners.shop(tools=[openai_agents.tool(each, inline=each is double) for each in (first, double, last)])
     assert await result_of(ask, "first double last") == "Done: set, doubled, 40"
+
+
+@pytest.mark.parametrize("kind", ["closure", "method"])
+async def test_a_call_sees_that_change_through_another_reference(kind):
+    class Till(Cart):
+        async def charge(self) -> int:
+            return self.total
+
+    async def ask(script):
+        async def charge() -> int:
+            return till.total
+
+        till = Till()
+        agent = typed.shop(tools=[coupon, charge if kind == "closure" else till.charge])
+        return (await agent.run(script, deps=till)).output
+
+    assert await result_of(ask, "coupon charge") == "Done: set, 80"

@@ -375,12 +375,11 @@ async def test_a_tool_that_reads_sees_the_change_of_an_earlier_call(name):
     assert charged == [86]
 
 
-def test_a_tool_waits_only_if_it_reads_a_recorded_member():
+def test_a_tool_that_changes_nothing_counts_as_a_reader():
     async def consults(ctx):
         await helper.run("", deps=ctx.deps)
 
-    assert access_of(uses_a_client, Shop()) is None
-    assert access_of(consults, Shop()) == "reads"
+    assert access_of(uses_a_client, Shop()) == access_of(consults, Shop()) == "reads"
     assert access_of(only_appends, Shop()) == access_of(delegates, Shop()) == "appends"
 
 

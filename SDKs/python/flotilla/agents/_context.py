@@ -129,12 +129,15 @@ class Changes:
         """Returns the outlines of the unrecorded members, and of the data in objects that are shared."""
 
         def data_in(value: object, outlives_run: bool) -> dict[Any, Any]:
-            members = public_members(value) | ({} if outlives_run else _private_containers(value))
+            # A helper that has kept a member of the copy gets the original after the call.
+            private = {} if outlives_run else _private_containers(value)
+            members = public_members(value) | {key: item for key, item in private.items() if id(item) not in originals}
             return {name: item for name, item in members.items() if id(item) not in copies}
 
-        # A helper refers to the copy during a call, and to the original otherwise.
-        sides, names = [public_members(own), public_members(self._context)], set(self._names)
-        copies = {id(own), id(self._context), *(id(side[name]) for side in sides for name in names & side.keys())}
+        copies, originals = (
+            {id(each), *(id(item) for name, item in public_members(each).items() if name in self._names)}
+            for each in (own, self._context)
+        )
         data: dict[str, str] = {}
         for name, item in () if is_client(own) else (all_members(own) | nested).items():
             # Another thread may change a shared object meanwhile.

@@ -15,7 +15,7 @@ import sys
 import types
 import typing
 from collections.abc import Callable, Collection, Iterator, Mapping
-from contextvars import ContextVar, copy_context
+from contextvars import ContextVar
 from typing import Any
 
 from pydantic import BaseModel
@@ -117,7 +117,7 @@ class _Search:
         self._tool, self._context, self._seen = tool, context, set[object]()
         self._tools = {id(tool)}
         self.writes = self.appends = self.reads = False
-        #: The names that it reads from the context itself, and None if it passes that to a delegate.
+        #: The names that it reads from the context itself.
         self.used = set[object]()
         #: Whether the source of a function is unknown.
         self.is_blind = tool is None
@@ -180,13 +180,16 @@ class _Search:
         unread = {*callees, *(part for each in callees if each.attr in _APPENDS for part in _receivers(each))}
         owners = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript | ast.Assign)}
         owners |= {node.value for node in nodes if isinstance(node, ast.keyword) and node.arg in _HOLDERS}
-        own_objects = {
-            target.id
+        # A local name stands for a library's object only if all its values do.
+        libraries = {each.id for whole, _ in _assignments(nodes) for each in ast.walk(whole) if type(each) is ast.Name}
+        while others := libraries & {
+            getattr(each, "id", "")
             for whole, value in _assignments(nodes)
-            if self._is_own_object(value, scope, ())
-            for target in ast.walk(whole)
-            if isinstance(target, ast.Name)
-        }
+            if not self._is_of_library(value, scope, names, libraries)
+            for each in ast.walk(whole)
+            if isinstance(getattr(each, "ctx", None), ast.Store)
+        }:
+            libraries -= others
         # `_call` judges the arguments of calls.
         known = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.keyword | ast.FormattedValue)}
         known |= {each for node in nodes if isinstance(node, ast.Call) for each in node.args}
@@ -195,8 +198,12 @@ class _Search:
                 case ast.Name(name, ast.Load()) if names.get(name) == _Reach.HOLDER:
                     self.escapes |= node not in known
                 case ast.Call():
-                    self._call(function, scope, node, names, own_objects)
-                case ast.Assign([ast.Attribute(ast.Name(name))], value) if name in own_objects:
+                    self._call(function, scope, node, names, libraries)
+                case ast.Attribute(owner, name, ast.Load()) if (
+                    name in _CHANGING_METHODS | _APPENDS and node not in unread
+                ):
+                    self.writes |= self._reach(owner, names) >= _Reach.FLAT
+                case ast.Assign([ast.Attribute() | ast.Subscript()], value):
                     self.writes |= self._reach(value, names) >= _Reach.FLAT
                 case ast.Return(ast.expr() as value) | ast.Yield(ast.expr() as value) if is_getter:
                     # The search does not follow the context out of a helper that has found it by itself.
@@ -227,8 +234,10 @@ class _Search:
         return is_installed and package not in self._packages
 
     def _is_own(self, declared: object) -> bool:
-        """Whether a value is a function or a class of the application."""
-        if not (inspect.isroutine(declared) or inspect.isclass(declared)):
+        """Whether a value is a function, a class or a module of the application."""
+        if inspect.ismodule(declared):
+            declared = types.SimpleNamespace(__module__=declared.__name__)
+        elif not (inspect.isroutine(declared) or inspect.isclass(declared)):
             return False
         return is_of_application(declared) or _package_of(declared) in self._packages - sys.stdlib_module_names
 
@@ -238,22 +247,35 @@ class _Search:
                 if isinstance(part, ast.Name) and isinstance(part.ctx, ast.Store):
                     yield part.id, reach if part is whole else self._derived(reach)
 
-    def _is_own_object(self, node: ast.AST, scope: Mapping[str, object], known: Collection[str]) -> bool:
-        """Whether a value comes from a function or a class of the application."""
+    def _is_of_library(
+        self, node: ast.AST, scope: Mapping[str, object], names: dict[str, _Reach], libraries: set[str]
+    ) -> bool:
+        """Whether a value is known to be a literal, or to come from a library. Its methods change no argument."""
+        if (value := self._value_of(node, scope, names)) is not None:
+            is_holder = parts_of(value) is not None or isinstance(value, types.SimpleNamespace)
+            return not (is_holder or self._is_own(value) or self._is_own(type(value)))
         match node:
-            case ast.Call(maker):
-                return self._is_own(_resolved(maker, scope))
-            case ast.Await(inner) | ast.Attribute(inner):
-                return self._is_own_object(inner, scope, known)
-        return isinstance(node, ast.Name) and node.id in known
+            case ast.Call(ast.Name(name)) if name in vars(builtins):
+                return name in ("dict", "list", "open", "set", "str")
+            case ast.Call(ast.Attribute(inner) | inner) | ast.Await(inner) | ast.Attribute(inner):
+                return self._is_of_library(inner, scope, names, libraries)
+            case ast.Name(name):
+                return name in libraries
+        return isinstance(node, ast.Constant | ast.JoinedStr) or not [
+            *filter(_is_expression, ast.iter_child_nodes(node))
+        ]
 
-    def _value_of(self, node: ast.AST, names: dict[str, _Reach]) -> object:
-        """Returns the part of the context that a chain of fields names, or None."""
+    def _value_of(self, node: ast.AST, scope: Mapping[str, object], names: dict[str, _Reach]) -> Any:
+        """Like `_resolved`, for the members of the context too."""
+        if self._reach(node, names) == _Reach.CONTEXT:
+            return self._context
         if not isinstance(node, ast.Attribute):
-            return None
-        if self._reach(node.value, names) == _Reach.CONTEXT:
-            return public_members(self._context).get(node.attr)
-        return (parts_of(self._value_of(node.value, names)) or {}).get(node.attr)
+            return _resolved(node, scope)
+        return _member(self._value_of(node.value, scope, names), node.attr)
+
+    def _part_at(self, node: ast.AST, names: dict[str, _Reach]) -> object:
+        """Returns the field of the context that an attribute names, or None."""
+        return _member(self._value_of(node.value, {}, names), node.attr) if isinstance(node, ast.Attribute) else None
 
     def _derived(self, reach: _Reach) -> _Reach:
         """Returns the reach of a value that is computed from another."""
@@ -269,13 +291,13 @@ class _Search:
                     return _Reach.CONTEXT if name in _HOLDERS else _Reach.NOTHING
                 if reach == _Reach.CONTEXT and (name in self._members or name.startswith("_")):
                     return self._members.get(name, _Reach.NOTHING)
-                is_scalar = reach == _Reach.DEEP and isinstance(self._value_of(node, names), str | int | float)
-                return _Reach.NOTHING if is_scalar else self._derived(reach)
+                known = self._part_at(node, names) if reach == _Reach.DEEP else None
+                return _Reach.NOTHING if isinstance(known, str | int | float) else self._derived(reach)
             case ast.Subscript(owner):
                 return self._derived(self._reach(owner, names))
             case ast.Compare() | ast.JoinedStr():
                 return _Reach.NOTHING
-            case ast.Tuple(items) | ast.List(items):
+            case ast.Tuple(items) | ast.List(items) | ast.Dict(_, items):
                 return _Reach.DEEP if any(self._reach(each, names) for each in items) else _Reach.NOTHING
             case ast.Call(ast.Name("cast" | "super") | ast.Attribute(_, "cast")):
                 is_alias = True
@@ -285,7 +307,7 @@ class _Search:
         return reach if is_alias else self._derived(reach)
 
     def _call(
-        self, caller: Any, scope: Mapping[str, object], call: ast.Call, names: dict[str, _Reach], own_objects: set[str]
+        self, caller: Any, scope: Mapping[str, object], call: ast.Call, names: dict[str, _Reach], libraries: set[str]
     ) -> None:
         def may_change(callee: object, node: ast.AST, given: Collection[_Reach]) -> bool:
             """A function that is chosen at run time may do anything, and so may an object that keeps what it gets."""
@@ -294,7 +316,9 @@ class _Search:
             if reach == _Reach.CONTEXT and (callee is None or inspect.isclass(callee)):
                 return True
             if callee is None:
-                return not isinstance(node, ast.Attribute) or self._is_own_object(node, scope, own_objects)
+                return not (
+                    isinstance(node, ast.Attribute) and self._is_of_library(node.value, scope, names, libraries)
+                )
             if inspect.isclass(callee):
                 # A model copies a list or a dict.
                 members = () if issubclass(callee, BaseModel) else vars(callee).items()
@@ -302,25 +326,24 @@ class _Search:
             return self._is_own(callee)
 
         positional = [self._reach(each, names) for each in call.args]
-        named = {each.arg: self._reach(each.value, names) for each in call.keywords if each.arg}
+        named = {each.arg or "**": self._reach(each.value, names) for each in call.keywords}
+        given = {*positional, *named.values()}
+        self.writes |= self._reach(call.func, names) == _Reach.CONTEXT
         name = getattr(call.func, "attr", getattr(call.func, "id", ""))
         if isinstance(call.func, ast.Attribute) and (reach := self._reach(call.func.value, names)):
             self.writes |= name in _CHANGING_METHODS
             self.appends |= name in _APPENDS
             method = getattr(type(self._context), name, None)
             self.reads |= reach == _Reach.CONTEXT and (not inspect.isfunction(method) or self._is_library(method))
+            if reach == _Reach.CONTEXT and method is None:
+                self.writes |= may_change(None, call, given)
             for kind in self._classes:
                 self.visit(inspect.getattr_static(kind, name, None), [reach, *positional], named)
             return
         if name == "get" and isinstance(variable := _resolved(getattr(call.func, "value", call), scope), ContextVar):
             # The search does not follow the context out of a variable.
             self.writes |= id(variable.get(None)) in self._parts
-        callee, given = _resolved(call.func, scope), {*positional, *named.values()}
-        match call.func:
-            case ast.Attribute(ast.Attribute(owner, member)) if self._reach(owner, names) == _Reach.CONTEXT:
-                service = {"it": all_members(self._context).get(member)}
-                callee = _resolved(ast.Attribute(ast.Name("it"), name), service)
-        self.used |= {None} if _Reach.CONTEXT in given else set()
+        callee = self._value_of(call.func, scope, names)
         for part in ast.walk(call):
             self._delegate(_resolved(part, scope), _Reach.CONTEXT in given)
         self.writes |= name in _CHANGING_FUNCTIONS and any(positional[:1])
@@ -338,10 +361,6 @@ class _Search:
         for place, each in enumerate(call.args[:2]):
             if any(rest := positional[place + 1 :]) and not self.visit(found := _resolved(each, scope), rest, named):
                 self.writes |= name in _RUNNERS and not positional[place] and may_change(found, each, rest)
-
-    def is_in_variable(self) -> bool:
-        """Whether any code can find the context in a `ContextVar`."""
-        return any(id(each) in self._parts and type(each) is not tuple for each in copy_context().values())
 
 
 def _assignments(nodes: list[ast.AST]) -> Iterator[tuple[ast.AST, ast.AST]]:
@@ -376,9 +395,17 @@ def _resolved(node: ast.AST, scope: Mapping[str, object]) -> Any:
     """Returns the value of a dotted name, without running a property."""
     if not isinstance(node, ast.Attribute):
         return scope.get(node.id) if isinstance(node, ast.Name) else None
-    found = inspect.getattr_static(owner := _resolved(node.value, scope), node.attr, None)
-    is_routine = inspect.isfunction(found) or isinstance(found, staticmethod | classmethod)
-    return getattr(owner, node.attr) if is_routine else found
+    return _member(_resolved(node.value, scope), node.attr)
+
+
+def _member(owner: object, name: str) -> Any:
+    found = inspect.getattr_static(owner, name, None)
+    is_plain = inspect.isfunction(found) or isinstance(found, staticmethod | classmethod | types.MemberDescriptorType)
+    return getattr(owner, name, None) if is_plain else None if inspect.isdatadescriptor(found) else found
+
+
+def _is_expression(node: ast.AST) -> bool:
+    return isinstance(node, ast.expr)
 
 
 def _callable(value: Any) -> Any:
@@ -401,10 +428,10 @@ def _can_change(context: object) -> bool:
     return bool(is_open) or any(map(is_mutable, containers_of(recorded)))
 
 
-def access_of(function: object, context: object, *, is_ambient: bool = False) -> Access:
+def access_of(function: object, context: object) -> Access:
     """Returns how a tool's source uses the recorded members of its context. None stands for any source.
 
-    With `is_ambient`, its framework gives the context to any code that asks.
+    Any code may read them through a closure or a variable, so every tool counts as a reader.
     """
     if context is None:
         return None
@@ -431,9 +458,4 @@ def access_of(function: object, context: object, *, is_ambient: bool = False) ->
         or (search.escapes and _can_change(context))
     ):
         return "writes"
-    if search.appends:
-        return "appends"
-    used = encoded_members({name: item for name, item in members.items() if search.used & {name, None}})
-    # Another name may be a property, a default of the class or a key that an earlier call adds.
-    is_derived = any(str(name)[:1] != "_" and name not in members for name in search.used - {None})
-    return "reads" if used or search.reads or is_derived or is_ambient or search.is_in_variable() else None
+    return "appends" if search.appends else "reads"
