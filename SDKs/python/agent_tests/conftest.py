@@ -45,5 +45,5 @@ def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Ite
 @pytest.fixture
 def hidden_changes(monkeypatch):
     """Lets calls overlap, as if their source did not show their changes."""
-    monkeypatch.setattr("flotilla.agents._writers._Search.visit", lambda *_, **__: None)
+    monkeypatch.setattr("flotilla.agents._writers._Search.visit", lambda *_, **__: True)
     monkeypatch.setattr("flotilla.agents._calls.takes_turns", lambda _: True)

@@ -509,3 +509,17 @@ async def test_the_log_names_a_nested_helper_that_changes_the_original_context(c
     await result_of(shop)
     assert "client of an agent's context has changed" in caplog.text
     caplog.clear()
+
+
+async def test_a_sibling_change_is_no_change_of_a_helper_that_refers_to_the_context() -> None:
+    async def act(basket: Basket, number: int) -> None:
+        basket.items.append(str(number))
+        await asyncio.sleep(number / 10)
+
+    async def shop(_: str) -> list[str]:
+        await ask(basket := with_helper(Notes))
+        return basket.items
+
+    ask = asker("openai-agents", act, 2)
+    _encoding.warn.cache_clear()
+    assert await result_of(shop) == ["0", "1"]

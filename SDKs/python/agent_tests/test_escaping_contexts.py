@@ -16,7 +16,6 @@ import pytest
 from pydantic_ai import RunContext
 
 import flotilla
-from flotilla import _encoding
 from flotilla.agents._writers import access_of
 from shops import SHOPS, result_of
 from test_context import asker, asker_of
@@ -153,6 +152,30 @@ def through_a_call_of_the_context(ctx):
     ctx.deps("used")
 
 
+def through_a_method_as_a_value(ctx):
+    return asyncio.to_thread(ctx.deps.sell, "a")
+
+
+def through_a_member_that_an_earlier_call_fills(ctx):
+    ctx.deps.spare.take(1)
+
+
+def through_a_local_list(ctx):
+    free = []
+    for wallet in ctx.deps.wallets:
+        free.append(wallet)
+    free[0].cents = 0
+
+
+def through_a_rare_method(ctx):
+    ctx.deps.seen.intersection_update("a")
+
+
+def through_a_block(ctx):
+    with ctx.deps.wallets[0]:
+        pass
+
+
 coupons = Coupons()
 SERVICES = {"eu": coupons}
 ESCAPES = [each for name, each in list(globals().items()) if "through" in name]
@@ -191,13 +214,28 @@ def test_a_tool_stays_parallel_if_all_its_uses_of_the_context_are_known():
     assert [access_of(each, Shop()) for each in (search, describe, greet, summarise)] == ["reads"] * 4
 
 
+def test_a_member_that_is_none_is_no_part_if_its_type_is_immutable():
+    @dataclasses.dataclass
+    class Query:
+        region: str | None = None
+        filters: dict | None = None
+
+    def by_region(ctx):
+        return HANDLERS.get(ctx.deps.region)
+
+    def by_filters(ctx):
+        return HANDLERS.get(ctx.deps.filters)
+
+    assert [access_of(each, Query()) for each in (by_region, by_filters)] == ["reads", "writes"]
+
+
 def test_a_tool_that_passes_a_member_to_a_library_only_reads():
     async def posts(ctx):
         async with httpx.AsyncClient() as client:
             await client.post("/", json=ctx.deps.stock)
 
     def queries(ctx):
-        ctx.deps.db.cursor().execute("", ctx.deps.stock)
+        ctx.deps.db.execute("", ctx.deps.stock)
         Coupons().claim(ctx.deps.spare.cents)
 
     with contextlib.closing(sqlite3.connect(":memory:")) as db:
@@ -241,28 +279,25 @@ async def test_parallel_calls_cannot_pass_a_check_in_a_service(name):
 
 
 @pytest.mark.parametrize("name", SHOPS)
-async def test_a_call_that_finds_the_context_in_a_variable_sees_an_earlier_change(name, caplog):
+async def test_all_calls_take_turns_if_a_variable_holds_the_context(name):
     class Ledger:
         def take(self):
+            current.get().left -= 1
             seen.append(current.get().left)
-            current.get().log.append("taken")
 
-    async def write(runtime):
-        shop_of(runtime).left -= 1
+    async def first(runtime):
+        Ledger().take()
 
-    async def take(runtime):
+    async def second(runtime):
         Ledger().take()
 
     async def workflow(_):
         current.set(shop := Shop())
         await ask(shop)
 
-    ask, seen = asker_of(name, [write, take]), []
+    ask, seen = asker_of(name, [first, second]), []
     await result_of(workflow)
-    assert seen == [99]
-    assert "'tool:t1' has changed ['log'] of its context, although its source does not show that" in caplog.text
-    caplog.clear()
-    _encoding.warn.cache_clear()
+    assert seen == [99, 98]
 
 
 @pytest.mark.parametrize("waits", [False, True])

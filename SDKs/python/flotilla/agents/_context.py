@@ -128,27 +128,29 @@ class Changes:
     def _shared_data(self, own: Any, nested: dict[str, object]) -> dict[str, str]:
         """Returns the outlines of the unrecorded members, and of the data in objects that are shared."""
 
-        def data_in(value: object, outlives_run: bool) -> dict[Any, Any]:
+        def data_in(value: object, outlives_run: bool, skipped: set[int]) -> dict[Any, Any]:
             # A helper that has kept a member of the copy gets the original after the call.
             private = {} if outlives_run else _private_containers(value)
             members = public_members(value) | {key: item for key, item in private.items() if id(item) not in originals}
-            return {name: item for name, item in members.items() if id(item) not in copies}
+            return {name: item for name, item in members.items() if id(item) not in skipped}
 
         copies, originals = (
             {id(each), *(id(item) for name, item in public_members(each).items() if name in self._names)}
             for each in (own, self._context)
         )
-        data: dict[str, str] = {}
+        covered, data = copies | {*map(id, all_members(self._context).values())}, dict[str, str]()
         for name, item in () if is_client(own) else (all_members(own) | nested).items():
             # Another thread may change a shared object meanwhile.
             with contextlib.suppress(RuntimeError):
                 if id(item) not in copies:
                     is_global = name in self._globals
-                    inner = {f"{name}.{key}": each for key, each in data_in(item, is_global).items()}
+                    inner = {
+                        f"{name}.{key}": each for key, each in data_in(item, is_global, copies | originals).items()
+                    }
                     parts = inner if is_opaque(item) else {name: item}
                     data |= {path: outline(each) for path, each in parts.items() if not is_opaque(each)}
-                    objects = [each for each in plain_objects(item) if each is not item and id(each) not in copies]
-                    data[name] = data.get(name, "") + outline([data_in(each, is_global) for each in objects])
+                    objects = [each for each in plain_objects(item) if id(each) not in covered | {id(item)}]
+                    data[name] = data.get(name, "") + outline([data_in(each, is_global, copies) for each in objects])
         return data
 
     def begin(self) -> Callable[[], dict[str, Any]]:

@@ -1,26 +1,21 @@
-"""Finds the tools whose source changes their context. Parallel copies would all pass a check of one budget.
+"""Finds the tools that may change their context. Parallel copies would all pass a check of one budget.
 
-A wrong guess only costs parallelism, so any value that is computed from the context's data counts as a part of them.
-For the same reason, code that gets the context and cannot be searched counts as a change.
+A wrong guess only costs parallelism. So every use of the context, or of a mutable part of it, counts as a change unless
+it is listed here as harmless. The search need not track a part any further, because no harmless use passes one on.
 """
 
 import ast
-import builtins
 import collections
+import dataclasses
 import enum
 import functools
 import inspect
-import linecache
 import sys
 import types
-import typing
-from collections.abc import Callable, Collection, Iterator, Mapping
-from contextvars import ContextVar
+from collections.abc import Callable
+from contextvars import copy_context
 from typing import Any
 
-from pydantic import BaseModel
-
-from .._guard import allow_io
 from .._steps import Step
 from ._aliases import attributes_of, containers_of, parts_of
 from ._context_locks import Access, is_mutable
@@ -28,404 +23,294 @@ from ._helpers import refers_to
 from ._members import all_members, encoded_members, public_members
 from ._outlines import is_of_application
 from ._shared_locks import Lock
+from ._sources import attribute_of, free_value, holders_of, is_declared_immutable, package_of, parameters_of, source_of
 
-#: The attributes under which the frameworks pass a context.
-_HOLDERS = frozenset({"deps", "context"})
-#: The classes that have those attributes.
-_HOLDER_TYPES = frozenset({"RunContext", "RunContextWrapper", "ToolRuntime", "Runtime"})
-#: These take a function before its arguments.
-_RUNNERS = frozenset({"partial", "run_in_executor", "run_in_threadpool", "run_sync", "submit", "to_thread"})
-_CHANGING_METHODS = frozenset(
-    {"add", "appendleft", "clear", "difference_update", "discard", "insert", "pop", "popitem", "popleft", "remove"}
-    | {"reverse", "setdefault", "sort", "subtract", "update"}
+#: The attributes and keywords under which the frameworks pass a context.
+_HOLDERS = ("deps", "context")
+_FRAMEWORKS = ("agents", "flotilla", "langchain_core", "langgraph", "pydantic_ai")
+#: These functions and methods return nothing that is a part of their argument.
+_READERS = frozenset(
+    {"all", "any", "asdict", "bool", "count", "deepcopy", "dumps", "format", "hasattr", "index", "isinstance", "join"}
+    | {"keys", "len", "model_dump", "model_dump_json", "print", "repr", "str", "type"}
+    | {"debug", "error", "exception", "info", "warning"}
 )
-_CHANGING_FUNCTIONS = frozenset({"delattr", "heappop", "heappush", "insort", "setattr", "shuffle"})
-#: Parallel appends merge, so they matter only if the tool also reads data.
-_APPENDS = frozenset({"append", "extend"})
+#: These do so if their argument has only immutable items.
+_FLAT_READERS = frozenset(
+    {"copy", "dict", "enumerate", "frozenset", "get", "items", "list", "max", "min", "set", "sorted", "sum", "tuple"}
+    | {"values", "zip"}
+)
+_HTTP_KEYWORDS = frozenset({"cookies", "headers", "json", "params"})
 #: Each takes an object of a call, and whether that call gets the context. If it is an agent that will share the
 #: context, they return the functions of its tools.
 tool_finders: list[Callable[[Any, bool], list[object]]] = []
 
 
-class _Reach(enum.IntEnum):
-    """What code can change through a value."""
-
-    #: The framework's object. Its other attributes reach nothing, so it is false.
-    HOLDER = -1
-    NOTHING = 0
-    #: A member that is None. An earlier call may still fill it.
-    EMPTY = 1
-    #: A recorded container of immutable values.
-    FLAT = 2
-    DEEP = 3
-    CONTEXT = 4
-
-    def __bool__(self) -> bool:
-        return self > 0
+class _Kind(enum.Enum):
+    OTHER = 0
+    #: The framework's object.
+    HOLDER = 1
+    #: The context or a mutable part of it. None stands for what an earlier call may put there.
+    PART = 2
 
 
-def _reach_of(value: object) -> _Reach:
-    def is_immutable(part: object) -> bool:
-        return parts_of(part) is None and type(part).__hash__ is not None
+@dataclasses.dataclass(frozen=True, eq=False)
+class _Value:
+    """That of an expression. None stands for an unknown one."""
 
-    if value is None:
-        return _Reach.EMPTY
-    if is_immutable(value) or not encoded_members({"": value}):
-        return _Reach.NOTHING
-    return _Reach.FLAT if (parts := parts_of(value)) and all(map(is_immutable, parts.values())) else _Reach.DEEP
+    value: Any = None
+    kind: _Kind = _Kind.OTHER
 
-
-def _is_holder(annotation: Any, scope: dict[str, Any]) -> bool:
-    if isinstance(annotation, str):
-        try:
-            annotation = eval(annotation, scope)
-        except Exception:
-            return any(name in annotation for name in ("Context", "Runtime"))
-    annotation = getattr(annotation, "__value__", annotation)
-    if (origin := typing.get_origin(annotation)) in (typing.Annotated, typing.Union, types.UnionType):
-        return _is_holder(typing.get_args(annotation)[0], scope)
-    return any(each.__name__ in _HOLDER_TYPES for each in getattr(origin or annotation, "__mro__", ()))
+    @functools.cached_property
+    def is_flat(self) -> bool:
+        """Whether it is a collection of immutable values. An earlier call may put anything into an empty one."""
+        items = self.value.values() if isinstance(self.value, dict) else self.value
+        return type(self.value) in (dict, list, set) and bool(items) and all(map(_is_immutable, items))
 
 
-def _holders_of(tool: types.FunctionType, bound: int) -> Iterator[str]:
-    """Yields the parameters that may get the framework's object."""
-    code, scope = tool.__code__, tool.__globals__
-    for place, name in enumerate(code.co_varnames[bound : code.co_argcount + code.co_kwonlyargcount]):
-        annotation = tool.__annotations__.get(name)
-        if (place == 0 or name == "runtime") if annotation in (None, Any, "Any") else _is_holder(annotation, scope):
-            yield name
+_UNKNOWN, _HOLDER = _Value(), _Value(kind=_Kind.HOLDER)
 
 
-@functools.lru_cache(maxsize=1024)
-def _nodes(code: types.CodeType) -> list[ast.AST]:
-    # `inspect.getsource` would search all modules.
-    if not (lines := linecache.getlines(code.co_filename)[code.co_firstlineno - 1 :]):
-        return []
-    source = "".join(inspect.getblock(lines))
-    try:
-        # Python opens a file to describe a syntax error.
-        with allow_io():
-            return list(ast.walk(ast.parse(f"if True:\n{source}" if source[:1].isspace() else source)))
-    except SyntaxError:
-        return []
+def _is_immutable(value: object) -> bool:
+    if (parts := parts_of(value)) is None:
+        return type(value).__hash__ is not None
+    return not is_mutable(value) and all(map(_is_immutable, parts.values()))
 
 
 class _Search:
-    """Follows a context through a function, its callees with dotted names, its delegates and the context's methods."""
+    """Follows a context through a tool, the application's functions that it calls, and its delegates."""
 
     def __init__(self, tool: object, context: object) -> None:
-        self._tool, self._context, self._seen = tool, context, set[object]()
-        self._tools = {id(tool)}
+        self.context, self._seen = _Value(context, _Kind.PART), set[object]()
+        self._packages = {
+            package_of(tool.func if isinstance(tool, functools.partial) else tool),
+            package_of(type(context)),
+        } - sys.stdlib_module_names
+        self._parts: dict[tuple[int, object], _Value] = {}
         self.writes = self.appends = self.reads = False
-        #: The names that it reads from the context itself.
+        #: The members that it takes from the context itself.
         self.used = set[object]()
-        #: Whether the source of a function is unknown.
-        self.is_blind = tool is None
-        #: Whether code that it cannot search gets the framework's object.
-        self.escapes = False
 
-    @functools.cached_property
-    def _packages(self) -> set[str]:
-        return {_package_of(getattr(self._tool, "func", self._tool)), _package_of(type(self._context))}
+    def is_own(self, declared: object) -> bool:
+        """Whether a function is the application's. Frameworks are too large to search."""
+        return is_of_application(declared) or package_of(declared) in self._packages
 
-    @functools.cached_property
-    def _members(self) -> dict[Any, _Reach]:
-        return {name: _reach_of(item) for name, item in public_members(self._context).items()}
+    def visit_tool(self, tool: object) -> None:
+        """The tools of libraries, such as those of MCP servers, do not know the application's context."""
+        if not self.visit(tool, [], {}, 0) and (tool is None or self.is_own(tool)):
+            self.writes = True
 
-    @functools.cached_property
-    def _parts(self) -> set[int]:
-        return {id(self._context), *map(id, containers_of(public_members(self._context)))}
-
-    @functools.cached_property
-    def _classes(self) -> set[type]:
-        kinds = {type(self._context), *map(type, containers_of(public_members(self._context)))}
-        return {base for kind in kinds for base in kind.__mro__}
-
-    def visit(self, function: Any, positional: list[_Reach], named: dict[str, _Reach], is_helper: bool = True) -> bool:
-        """Takes the reach of each argument. Returns whether it follows them all."""
+    def visit(self, function: Any, given: list[_Value], named: dict[str, _Value], depth: int) -> bool:
+        """Returns whether it has followed all arguments. A tool has the depth 0."""
         while isinstance(function, functools.partial):
-            function, positional = function.func, [*(_Reach.NOTHING for _ in function.args), *positional]
-        bound = []
-        if inspect.ismethod(function := _callable(function)):
-            function, bound, positional = function.__func__, [function.__self__], [_Reach.NOTHING, *positional]
+            function, given = function.func, [*map(_Value, function.args), *given]
+        if inspect.isfunction(attribute_of(type(function), "__call__")) and not hasattr(function, "__wrapped__"):
+            function = function.__call__
+        if inspect.ismethod(function):
+            function, given = function.__func__, [_Value(function.__self__), *given]
         inner = function.function if isinstance(function, Step) else getattr(function, "__wrapped__", None)
-        is_followed = inner is not None and self.visit(
-            types.MethodType(inner, *bound) if bound else inner, positional[len(bound) :], named, is_helper
-        )
-        if not inspect.isfunction(function) or self._is_library(function):
+        # `singledispatch` chooses among functions.
+        is_followed = inner is not None and self.visit(inner, given, named, depth) and not hasattr(function, "registry")
+        if not inspect.isfunction(function) or not self.is_own(function):
             return is_followed
         code = function.__code__
-        names = dict(zip(code.co_varnames[: code.co_argcount], positional, strict=False)) | named
-        if not is_helper:
-            names |= dict.fromkeys(_holders_of(function, len(positional)), _Reach.HOLDER)
-        if positional and positional[0]:
-            names["super"] = positional[0]
-        if (key := (function, *names.items())) not in self._seen:
+        names = dict(zip(code.co_varnames[: code.co_argcount], given, strict=False)) | named
+        names |= dict.fromkeys(holders_of(function, len(given)) if depth == 0 else (), _HOLDER)
+        if (key := (function, *((name, id(each.value), each.kind) for name, each in names.items()))) not in self._seen:
             self._seen.add(key)
-            self._search(function, bound, names, is_getter=is_helper and not any((*positional, *named.values())))
-        # `*args` and `**kwargs` hide an argument's name.
-        parameters = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
-        unnamed = {*positional[code.co_argcount :], *(named[name] for name in named if name not in parameters)}
-        return is_followed or (bool(_nodes(code)) and unnamed <= {_Reach.NOTHING})
+            _Body(self, function, names, depth).search()
+        unnamed = [*given[code.co_argcount :], *(named[name] for name in named if name not in parameters_of(code))]
+        is_named = all(each.kind is _Kind.OTHER for each in unnamed)
+        return is_followed or (is_named and bool(source_of(code).parents))
 
-    def _search(self, function: Any, bound: list[object], names: dict[str, _Reach], is_getter: bool) -> None:
-        code = function.__code__
-        cells = dict(zip(code.co_freevars, map(_content, function.__closure__ or ()), strict=True))
-        scope = collections.ChainMap(dict(zip(code.co_varnames, bound, strict=False)), cells, function.__globals__)
-        if not (nodes := _nodes(code)) and (len(self._seen) == 1 or any(names.values())):
-            self.is_blind = True
-        while found := {name: reach for name, reach in self._bindings(nodes, names) if reach > names.get(name, 0)}:
-            names |= found
-        callees = [node.func for node in nodes if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute)]
-        unread = {*callees, *(part for each in callees if each.attr in _APPENDS for part in _receivers(each))}
-        owners = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript | ast.Assign)}
-        owners |= {node.value for node in nodes if isinstance(node, ast.keyword) and node.arg in _HOLDERS}
-        # A local name stands for a library's object only if all its values do.
-        libraries = {each.id for whole, _ in _assignments(nodes) for each in ast.walk(whole) if type(each) is ast.Name}
-        while others := libraries & {
-            getattr(each, "id", "")
-            for whole, value in _assignments(nodes)
-            if not self._is_of_library(value, scope, names, libraries)
-            for each in ast.walk(whole)
-            if isinstance(getattr(each, "ctx", None), ast.Store)
-        }:
-            libraries -= others
-        # `_call` judges the arguments of calls.
-        known = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.keyword | ast.FormattedValue)}
-        known |= {each for node in nodes if isinstance(node, ast.Call) for each in node.args}
+    def part(self, owner: _Value, name: object) -> _Value:
+        """Returns a member or an item of a part."""
+        if (key := (id(owner.value), name)) not in self._parts:
+            is_root = owner.value is self.context.value
+            members = all_members(owner.value) if is_root else parts_of(owner.value) or {}
+            self.used |= {name} if is_root else set()
+            value = members[name] if name in members else getattr(type(owner.value), str(name), None)
+            if value is None:
+                is_shared = is_declared_immutable(type(owner.value), str(name))
+            else:
+                is_shared = _is_immutable(value) or (is_root and not encoded_members({"": value}))
+            self._parts[key] = _Value(value, _Kind.OTHER if is_shared else _Kind.PART)
+        return self._parts[key]
+
+
+class _Body:
+    """One function, with what is known of its arguments."""
+
+    def __init__(self, search: _Search, function: Any, names: dict[str, _Value], depth: int) -> None:
+        self._search, self._function, self._names, self._depth = search, function, names, depth
+        self._source = source_of(function.__code__)
+
+    def search(self) -> None:
+        nodes = [each for each in self._source.parents if isinstance(each, ast.expr)]
+        stored = [each for each in nodes if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store)]
+        counts = collections.Counter(each.id for each in stored)
+        for each in sorted(stored, key=lambda each: (each.lineno, each.col_offset)):
+            value = self._value(self._assigned(each)) if self._assigned(each) else _UNKNOWN
+            former = self._names.get(each.id, _UNKNOWN)
+            if former.kind is not _Kind.OTHER:
+                self._search.writes |= value.kind is not _Kind.OTHER and value.value is not former.value
+            elif value.kind is not _Kind.OTHER or (counts[each.id] == 1 and each.id not in self._names):
+                self._names[each.id] = value
+            else:
+                self._names[each.id] = _UNKNOWN
         for node in nodes:
-            match node:
-                case ast.Name(name, ast.Load()) if names.get(name) == _Reach.HOLDER:
-                    self.escapes |= node not in known
-                case ast.Call():
-                    self._call(function, scope, node, names, libraries)
-                case ast.Attribute(owner, name, ast.Load()) if (
-                    name in _CHANGING_METHODS | _APPENDS and node not in unread
-                ):
-                    self.writes |= self._reach(owner, names) >= _Reach.FLAT
-                case ast.Assign([ast.Attribute() | ast.Subscript()], value):
-                    self.writes |= self._reach(value, names) >= _Reach.FLAT
-                case ast.Return(ast.expr() as value) | ast.Yield(ast.expr() as value) if is_getter:
-                    # The search does not follow the context out of a helper that has found it by itself.
-                    self.writes |= bool(self._reach(value, names))
-                case ast.AugAssign(ast.Name(name)):
-                    self.writes |= bool(names.get(name))
-                case ast.Attribute(owner, name, ast.Store() | ast.Del()):
-                    self.writes |= not name.startswith("_") and bool(self._reach(owner, names))
-                case ast.Subscript(owner, _, ast.Store() | ast.Del()):
-                    self.writes |= bool(self._reach(owner, names))
-                case ast.Attribute() | ast.Subscript() | ast.Name() if node not in unread:
-                    reach = self._reach(node, names)
-                    if not isinstance(node, ast.Name) and self._reach(node.value, names) == _Reach.CONTEXT:
-                        self.used.add(
-                            node.attr if isinstance(node, ast.Attribute) else getattr(node.slice, "value", None)
-                        )
-                    self.reads |= reach >= _Reach.FLAT and not (reach == _Reach.CONTEXT and node in owners)
+            if isinstance(node, ast.Call):
+                self._call(node)
+            is_read = isinstance(getattr(node, "ctx", ast.Load()), ast.Load) or self._is_augmented(node)
+            if is_read and (value := self._value(node)).kind is not _Kind.OTHER and not self._is_harmless(node, value):
+                self._search.writes = True
 
-    def _delegate(self, agent: object, gets_context: bool) -> None:
-        for function in (each for find in tool_finders for each in find(agent, gets_context)):
-            self._tools.add(id(function))
-            self.visit(function, [], {}, is_helper=False)
+    def _is_augmented(self, node: ast.AST) -> bool:
+        return isinstance(node, ast.Name) and isinstance(self._source.parents[node], ast.AugAssign)
 
-    def _is_library(self, function: types.FunctionType) -> bool:
-        """Whether a function is installed apart from the tool and the context. Frameworks are too large to search."""
-        package = _package_of(function)
-        is_installed = "-packages/" in function.__code__.co_filename or package in sys.stdlib_module_names
-        return is_installed and package not in self._packages
-
-    def _is_own(self, declared: object) -> bool:
-        """Whether a value is a function, a class or a module of the application."""
-        if inspect.ismodule(declared):
-            declared = types.SimpleNamespace(__module__=declared.__name__)
-        elif not (inspect.isroutine(declared) or inspect.isclass(declared)):
-            return False
-        return is_of_application(declared) or _package_of(declared) in self._packages - sys.stdlib_module_names
-
-    def _bindings(self, nodes: list[ast.AST], names: dict[str, _Reach]) -> Iterator[tuple[str, _Reach]]:
-        for whole, value in _assignments(nodes):
-            for part in ast.walk(whole) if (reach := self._reach(value, names)) else ():
-                if isinstance(part, ast.Name) and isinstance(part.ctx, ast.Store):
-                    yield part.id, reach if part is whole else self._derived(reach)
-
-    def _is_of_library(
-        self, node: ast.AST, scope: Mapping[str, object], names: dict[str, _Reach], libraries: set[str]
-    ) -> bool:
-        """Whether a value is known to be a literal, or to come from a library. Its methods change no argument."""
-        if (value := self._value_of(node, scope, names)) is not None:
-            is_holder = parts_of(value) is not None or isinstance(value, types.SimpleNamespace)
-            return not (is_holder or self._is_own(value) or self._is_own(type(value)))
-        match node:
-            case ast.Call(ast.Name(name)) if name in vars(builtins):
-                return name in ("dict", "list", "open", "set", "str")
-            case ast.Call(ast.Attribute(inner) | inner) | ast.Await(inner) | ast.Attribute(inner):
-                return self._is_of_library(inner, scope, names, libraries)
-            case ast.Name(name):
-                return name in libraries
-        return isinstance(node, ast.Constant | ast.JoinedStr) or not [
-            *filter(_is_expression, ast.iter_child_nodes(node))
-        ]
-
-    def _value_of(self, node: ast.AST, scope: Mapping[str, object], names: dict[str, _Reach]) -> Any:
-        """Like `_resolved`, for the members of the context too."""
-        if self._reach(node, names) == _Reach.CONTEXT:
-            return self._context
-        if not isinstance(node, ast.Attribute):
-            return _resolved(node, scope)
-        return _member(self._value_of(node.value, scope, names), node.attr)
-
-    def _part_at(self, node: ast.AST, names: dict[str, _Reach]) -> object:
-        """Returns the field of the context that an attribute names, or None."""
-        return _member(self._value_of(node.value, {}, names), node.attr) if isinstance(node, ast.Attribute) else None
-
-    def _derived(self, reach: _Reach) -> _Reach:
-        """Returns the reach of a value that is computed from another."""
-        has_data = reach in (_Reach.EMPTY, _Reach.DEEP) or (reach == _Reach.CONTEXT and any(self._members.values()))
-        return _Reach.DEEP if has_data else _Reach.NOTHING
-
-    def _reach(self, node: ast.AST, names: dict[str, _Reach]) -> _Reach:
-        match node:
-            case ast.Name(name):
-                return names.get(name, _Reach.NOTHING)
-            case ast.Attribute(owner, name) | ast.Subscript(owner, ast.Constant(str(name))):
-                if not (reach := self._reach(owner, names)):
-                    return _Reach.CONTEXT if name in _HOLDERS else _Reach.NOTHING
-                if reach == _Reach.CONTEXT and (name in self._members or name.startswith("_")):
-                    return self._members.get(name, _Reach.NOTHING)
-                known = self._part_at(node, names) if reach == _Reach.DEEP else None
-                return _Reach.NOTHING if isinstance(known, str | int | float) else self._derived(reach)
-            case ast.Subscript(owner):
-                return self._derived(self._reach(owner, names))
-            case ast.Compare() | ast.JoinedStr():
-                return _Reach.NOTHING
-            case ast.Tuple(items) | ast.List(items) | ast.Dict(_, items):
-                return _Reach.DEEP if any(self._reach(each, names) for each in items) else _Reach.NOTHING
-            case ast.Call(ast.Name("cast" | "super") | ast.Attribute(_, "cast")):
-                is_alias = True
-            case _:
-                is_alias = isinstance(node, ast.IfExp | ast.BoolOp | ast.NamedExpr)
-        reach = max((self._reach(each, names) for each in ast.iter_child_nodes(node)), default=_Reach.NOTHING)
-        return reach if is_alias else self._derived(reach)
-
-    def _call(
-        self, caller: Any, scope: Mapping[str, object], call: ast.Call, names: dict[str, _Reach], libraries: set[str]
-    ) -> None:
-        def may_change(callee: object, node: ast.AST, given: Collection[_Reach]) -> bool:
-            """A function that is chosen at run time may do anything, and so may an object that keeps what it gets."""
-            if (reach := max(given, default=_Reach.NOTHING)) < _Reach.FLAT or isinstance(node, ast.Constant):
-                return False
-            if reach == _Reach.CONTEXT and (callee is None or inspect.isclass(callee)):
-                return True
-            if callee is None:
-                return not (
-                    isinstance(node, ast.Attribute) and self._is_of_library(node.value, scope, names, libraries)
-                )
-            if inspect.isclass(callee):
-                # A model copies a list or a dict.
-                members = () if issubclass(callee, BaseModel) else vars(callee).items()
-                return self._is_own(callee) and any(inspect.isfunction(each) for key, each in members if key[:1] != "_")
-            return self._is_own(callee)
-
-        positional = [self._reach(each, names) for each in call.args]
-        named = {each.arg or "**": self._reach(each.value, names) for each in call.keywords}
-        given = {*positional, *named.values()}
-        self.writes |= self._reach(call.func, names) == _Reach.CONTEXT
-        name = getattr(call.func, "attr", getattr(call.func, "id", ""))
-        if isinstance(call.func, ast.Attribute) and (reach := self._reach(call.func.value, names)):
-            self.writes |= name in _CHANGING_METHODS
-            self.appends |= name in _APPENDS
-            method = getattr(type(self._context), name, None)
-            self.reads |= reach == _Reach.CONTEXT and (not inspect.isfunction(method) or self._is_library(method))
-            if reach == _Reach.CONTEXT and method is None:
-                self.writes |= may_change(None, call, given)
-            for kind in self._classes:
-                self.visit(inspect.getattr_static(kind, name, None), [reach, *positional], named)
-            return
-        if name == "get" and isinstance(variable := _resolved(getattr(call.func, "value", call), scope), ContextVar):
-            # The search does not follow the context out of a variable.
-            self.writes |= id(variable.get(None)) in self._parts
-        callee = self._value_of(call.func, scope, names)
-        for part in ast.walk(call):
-            self._delegate(_resolved(part, scope), _Reach.CONTEXT in given)
-        self.writes |= name in _CHANGING_FUNCTIONS and any(positional[:1])
-        # A helper can reach the context only through an argument, which may be the framework's own object.
-        parameters = caller.__code__.co_varnames[: caller.__code__.co_argcount + caller.__code__.co_kwonlyargcount]
-        arguments = [*call.args, *(each.value for each in call.keywords)]
-        passes_parameter = any(isinstance(each, ast.Name) and each.id in parameters for each in arguments)
-        is_near = getattr(callee, "__module__", "") == caller.__module__ or len(self._seen) == 1
-        is_near = is_near or id(caller) in self._tools
-        is_due = ((passes_parameter or not arguments) and is_near) or given - {_Reach.NOTHING}
-        is_builtin = isinstance(call.func, ast.Name) and name in vars(builtins) and callee is None
-        if is_due and not self.visit(callee, positional, named):
-            self.escapes |= _Reach.HOLDER in given and not (is_builtin and name not in ("getattr", "vars", "map"))
-            self.writes |= not is_builtin and may_change(callee, call.func, given)
-        for place, each in enumerate(call.args[:2]):
-            if any(rest := positional[place + 1 :]) and not self.visit(found := _resolved(each, scope), rest, named):
-                self.writes |= name in _RUNNERS and not positional[place] and may_change(found, each, rest)
-
-
-def _assignments(nodes: list[ast.AST]) -> Iterator[tuple[ast.AST, ast.AST]]:
-    """Yields each target with its value. One that gets only a part of the value is in a tuple."""
-    for node in nodes:
-        match node:
-            case ast.Assign(targets, value):
-                pass
-            case ast.AnnAssign(target, value=ast.expr() as value) | ast.NamedExpr(target, value):
-                targets = [target]
-            case ast.For(each, value) | ast.comprehension(each, value) | ast.withitem(value, ast.expr() as each):
-                targets = [ast.Tuple([each])]
-            case ast.Match(value, cases):
-                patterns = [part for each in cases for part in ast.walk(each.pattern) if getattr(part, "name", None)]
-                targets = [ast.Tuple([ast.Name(vars(each)["name"], ast.Store()) for each in patterns])]
-            case _:
-                continue
-        yield from ((whole, value) for whole in targets)
-
-
-def _package_of(declared: object) -> str:
-    return str(getattr(declared, "__module__", "")).partition(".")[0]
-
-
-def _receivers(node: ast.AST) -> Iterator[ast.AST]:
-    """Yields the objects on the way to a method."""
-    while isinstance(node, ast.Attribute | ast.Subscript):
-        yield (node := node.value)
-
-
-def _resolved(node: ast.AST, scope: Mapping[str, object]) -> Any:
-    """Returns the value of a dotted name, without running a property."""
-    if not isinstance(node, ast.Attribute):
-        return scope.get(node.id) if isinstance(node, ast.Name) else None
-    return _member(_resolved(node.value, scope), node.attr)
-
-
-def _member(owner: object, name: str) -> Any:
-    found = inspect.getattr_static(owner, name, None)
-    is_plain = inspect.isfunction(found) or isinstance(found, staticmethod | classmethod | types.MemberDescriptorType)
-    return getattr(owner, name, None) if is_plain else None if inspect.isdatadescriptor(found) else found
-
-
-def _is_expression(node: ast.AST) -> bool:
-    return isinstance(node, ast.expr)
-
-
-def _callable(value: Any) -> Any:
-    """Returns the method that runs when an instance is called."""
-    has_method = inspect.isfunction(inspect.getattr_static(type(value), "__call__", None))
-    return value.__call__ if has_method and not hasattr(value, "__wrapped__") else value
-
-
-def _content(cell: types.CellType) -> object:
-    try:
-        return cell.cell_contents
-    except ValueError:
+    def _assigned(self, target: ast.AST) -> Any:
+        """Returns the value of a plain assignment to a local name, or None."""
+        match self._source.parents[target]:
+            case ast.Assign([_], value) | ast.AnnAssign(value=value) if self._is_local(target):
+                return value
         return None
+
+    def _is_local(self, target: ast.AST) -> bool:
+        code = self._function.__code__
+        return isinstance(target, ast.Name) and target.id in (*code.co_varnames, *code.co_cellvars)
+
+    def _value(self, node: ast.AST) -> _Value:
+        match node:
+            case ast.Name(name):
+                return self._names.get(name) or _Value(free_value(self._function, name))
+            case ast.Attribute(inner, name):
+                return self._member(self._value(inner), name)
+            case ast.Subscript(inner, key) | ast.Call(ast.Attribute(inner, "get"), [key, *_]):
+                owner = self._value(inner)
+                if owner.kind is _Kind.PART and isinstance(owner.value, dict | list | tuple):
+                    if isinstance(key, ast.Constant):
+                        return self._search.part(owner, key.value)
+                    return _UNKNOWN if owner.is_flat else _Value(kind=_Kind.PART)
+                is_holder = isinstance(key, ast.Constant) and key.value in _HOLDERS and owner.kind is not _Kind.PART
+                return self._search.context if is_holder else _UNKNOWN
+            case ast.IfExp(_, first, second) | ast.BoolOp(_, [first, *_, second]):
+                return max(self._value(first), self._value(second), key=lambda each: each.kind.value)
+        return _UNKNOWN
+
+    def _member(self, owner: _Value, name: str) -> _Value:
+        if owner.kind is not _Kind.PART:
+            if name in _HOLDERS:
+                return self._search.context
+            return _UNKNOWN if owner.value is None else _Value(attribute_of(owner.value, name))
+        # `_is_harmless` judges methods and properties.
+        return _UNKNOWN if self._code_of(owner, name) is not None else self._search.part(owner, name)
+
+    def _code_of(self, owner: _Value, name: str) -> Any:
+        """Returns a method of a part, or the getter of a property, or None."""
+        found = inspect.getattr_static(type(owner.value), name, None)
+        if isinstance(found, property | functools.cached_property):
+            return found.fget if isinstance(found, property) else found.func
+        is_field = name in attributes_of(owner.value) or isinstance(found, types.MemberDescriptorType)
+        return found if not is_field and hasattr(found, "__get__") else None
+
+    def _is_harmless(self, node: ast.AST, value: _Value) -> bool:
+        """Judges the use of a part or of the holder."""
+        parent, is_root = self._source.parents[node], value.value is self._search.context.value
+        match parent:
+            case ast.Attribute(_, name, ast.Load()) if value.kind is _Kind.PART:
+                if (code := self._code_of(value, name)) is not None:
+                    return self._is_harmless_method(parent, value, code)
+                return not name.startswith("__")
+            case ast.Attribute(_, name, context):
+                return isinstance(context, ast.Load) or (is_root and name.startswith("_"))
+            case ast.Assign([target]) | ast.AnnAssign(target):
+                return self._is_local(target)
+            case ast.IfExp(_, first, second) | ast.BoolOp(_, [first, second]) if node in (first, second):
+                other = self._value(second if node is first else first)
+                return other.kind is _Kind.OTHER or other.value is value.value
+            case ast.Call(callee) | ast.keyword(callee) if callee is not node:
+                # `_call` judges these.
+                return True
+        self._search.reads |= value.value is not None
+        match parent:
+            case ast.Subscript(_, _, context):
+                is_plain = isinstance(value.value, dict | list | tuple)
+                return isinstance(context, ast.Load) and is_plain and not hasattr(value.value, "default_factory")
+            case ast.For() | ast.comprehension() | ast.Starred() | ast.BinOp():
+                return value.is_flat
+            case ast.Dict(keys, values):
+                return value.is_flat and keys[values.index(node)] is None  # type: ignore[arg-type]
+            case ast.Return():
+                return self._depth == 0 and parent in self._source.returns
+        tests = (ast.Assert, ast.Compare, ast.Expr, ast.FormattedValue, ast.If, ast.IfExp, ast.UnaryOp, ast.While)
+        return isinstance(parent, tests)
+
+    def _is_harmless_method(self, node: ast.Attribute, owner: _Value, code: Any) -> bool:
+        call = self._source.parents[node]
+        is_called = isinstance(call, ast.Call) and call.func is node
+        if inspect.isfunction(code) and self._search.is_own(code):
+            given, named = self._arguments(call) if is_called else ([], {})  # type: ignore[arg-type]
+            # `super()` hides the object.
+            is_followed = self._search.visit(code, [owner, *given], named, self._depth + 1)
+            is_getter = inspect.getattr_static(type(owner.value), node.attr) is not code
+            return is_followed and (is_called or is_getter) and "super" not in code.__code__.co_names
+        if is_called and node.attr in ("append", "extend") and isinstance(owner.value, list):
+            self._search.appends = True
+            return True
+        self._search.reads = True
+        is_item = node.attr == "get" and isinstance(owner.value, dict)
+        return is_called and (is_item or node.attr in _READERS or (node.attr in _FLAT_READERS and owner.is_flat))
+
+    def _arguments(self, call: ast.Call) -> tuple[list[_Value], dict[str, _Value]]:
+        return [*map(self._value, call.args)], {each.arg or "**": self._value(each.value) for each in call.keywords}
+
+    def _call(self, call: ast.Call) -> None:
+        search, (given, named) = self._search, self._arguments(call)
+        if named.get("**", _UNKNOWN).is_flat:
+            del named["**"]
+        parts = [each for each in (*given, *named.values()) if each.kind is not _Kind.OTHER]
+        owner = self._value(call.func.value) if isinstance(call.func, ast.Attribute) else _UNKNOWN
+        if owner.kind is _Kind.PART and (method := self._code_of(owner, getattr(call.func, "attr", ""))) is not None:
+            # `_is_harmless_method` follows the application's methods. A container only keeps or compares a value.
+            search.reads |= not search.is_own(method) and any(each.value is not None for each in parts)
+            return
+        callee = self._value(call.func).value
+        gets_context = any(each.value is search.context.value for each in parts)
+        for node in ast.walk(call):
+            agent = self._value(node).value if isinstance(node, ast.Name | ast.Attribute) else None
+            for tool in (each for find in tool_finders for each in find(agent, gets_context)):
+                search.visit_tool(tool)
+        # A helper without such an argument may still find the context, as through `get_runtime`.
+        is_near = self._depth == 0 or getattr(callee, "__module__", "") == self._function.__module__
+        if (parts or is_near) and not search.visit(callee, given, named, self._depth + 1) and parts:
+            search.reads |= any(each.value is not search.context.value for each in parts) or not named
+            search.writes |= not all(
+                self._only_reads(call, callee, place, each) for place, each in (*enumerate(given), *named.items())
+            )
+
+    def _only_reads(self, call: ast.Call, callee: Any, place: object, argument: _Value) -> bool:
+        """Judges an argument of a function that the search has not followed."""
+        if argument.kind is _Kind.OTHER:
+            return True
+        name = getattr(call.func, "attr", getattr(call.func, "id", ""))
+        is_library = callable(callee) and not self._search.is_own(callee)
+        if str(place).removeprefix("extra_") in _HTTP_KEYWORDS or (
+            isinstance(call.func, ast.Attribute) and name in ("format", "join")
+        ):
+            return argument.kind is _Kind.PART and (is_library or callee is None)
+        if place in _HOLDERS and argument.value is self._search.context.value:
+            # The search has followed the tools of that delegate.
+            return package_of(callee) in _FRAMEWORKS
+        receiver = getattr(callee, "__self__", None)
+        is_of_client = receiver is not None and not inspect.ismodule(receiver) and parts_of(receiver) is None
+        return is_library and (name in _READERS or (argument.is_flat and (name in _FLAT_READERS or is_of_client)))
 
 
 def _can_change(context: object) -> bool:
     members = public_members(context)
     recorded = {name: members[name] for name in encoded_members(members)}
-    is_open = is_mutable(context) and (recorded or isinstance(context, dict))
-    return bool(is_open) or any(map(is_mutable, containers_of(recorded)))
+    has_defaults = parts_of(context) is None and is_of_application(type(context))
+    is_open = is_mutable(context) and (recorded or isinstance(context, dict) or has_defaults)
+    return bool(is_open) or not all(map(_is_immutable, recorded.values()))
 
 
 def access_of(function: object, context: object) -> Access:
@@ -435,27 +320,21 @@ def access_of(function: object, context: object) -> Access:
     """
     if context is None:
         return None
-    search, members = _Search(function, context), public_members(context)
+    search, members = _Search(function, context), all_members(context)
     try:
-        search.visit(function, [], {}, is_helper=False)
+        search.visit_tool(function)
     except Exception:
         # The file may have changed since its import, and a callee may be any proxy.
-        search.is_blind = True
-    if locks := [name for name, item in all_members(context).items() if name in search.used and isinstance(item, Lock)]:
+        search.writes = True
+    if locks := [name for name, item in members.items() if name in search.used and isinstance(item, Lock)]:
         return locks
-    # A call of a member leaves no name in `used`.
-    called = [
-        item for name, item in all_members(context).items() if name in search.used or (callable(item) and search.reads)
-    ]
-    if helpers := [each for each in called if callable(each) or (parts_of(each) is None and attributes_of(each))]:
-        data = {id(context), *(id(each) for each in containers_of(members) if type(each) is not tuple)}
-        search.writes |= any(refers_to(each, data) for each in helpers)
-    has_deque = any(isinstance(each, collections.deque) for each in members.values())
-    if (
-        search.writes
-        or (search.appends and (search.reads or has_deque))
-        or (search.is_blind and encoded_members(members))
-        or (search.escapes and _can_change(context))
-    ):
+    used = [item for name, item in members.items() if name in search.used]
+    helpers = [each for each in used if callable(each) or (parts_of(each) is None and attributes_of(each))]
+    variables = copy_context().values()
+    if not search.writes:
+        data = {id(context), *(id(each) for each in containers_of(public_members(context)) if type(each) is not tuple)}
+        # Any code can find the context in a `ContextVar`.
+        search.writes = any(refers_to(each, data) for each in helpers) or any(id(each) in data for each in variables)
+    if (search.writes and _can_change(context)) or (search.appends and search.reads):
         return "writes"
     return "appends" if search.appends else "reads"
