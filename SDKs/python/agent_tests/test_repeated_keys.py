@@ -10,9 +10,9 @@ from langgraph.types import RetryPolicy
 
 import flotilla
 from flotilla import _encoding
-from flotilla.langgraph import tool
+from flotilla.langgraph import checkpointer, tool
 from shops import result_of
-from test_langgraph import chat, output
+from test_langgraph import THREAD, chat, output
 
 pytestmark = pytest.mark.flotilla
 
@@ -60,15 +60,18 @@ async def test_the_retry_of_a_node_keeps_the_key():
 
 
 @pytest.mark.parametrize("is_node", [False, True])
-async def test_a_later_call_of_workflow_code_has_its_own_key(is_node):
+async def test_a_later_call_of_workflow_code_has_its_own_key(is_node, caplog):
     async def monthly(_):
         for _ in range(2):
             with contextlib.suppress(ConnectionError):
                 await charge.ainvoke({})
 
     charge = charging(keys := [])
+    _encoding.warn.cache_clear()
     await result_of(graph_of(monthly) if is_node else monthly)
     assert len({*keys}) == 2
+    assert "with another idempotency key" in caplog.text
+    caplog.clear()
 
 
 @flotilla.error
@@ -82,3 +85,26 @@ async def test_the_log_names_a_repeat_whose_failure_has_not_kept_the_key(caplog)
     assert len({*keys}) == 2
     assert ["with another idempotency key" in each for each in caplog.messages if "key" in each] == [True]
     caplog.clear()
+
+
+async def test_a_later_chain_does_not_take_the_key_of_one_that_has_given_up(caplog):
+    async def monthly(_):
+        for _ in range(2):
+            with contextlib.suppress(ConnectionError):
+                await charge.with_retry(stop_after_attempt=2).ainvoke({})
+
+    charge = charging(keys := [])
+    await result_of(graph_of(monthly))
+    assert keys[0] == keys[1] != keys[2]
+    caplog.clear()
+
+
+async def test_a_graph_that_continues_after_an_error_keeps_the_key_of_the_models_call():
+    async def ask(script):
+        with contextlib.suppress(ConnectionError):
+            await agent.ainvoke({"messages": [("user", script)]}, THREAD)
+        await agent.ainvoke(None, THREAD)
+
+    agent = create_agent(chat(), [charging(keys := [], failures=1)], checkpointer=checkpointer())
+    await result_of(ask, "charge")
+    assert keys == keys[:1] * 2

@@ -393,7 +393,7 @@ async def call_tool(
                 return await announced()
 
     async def as_step(turn: Turn | None) -> Any:
-        changes, repeats = Changes(context), Repeats(call.name, identity, agent)
+        changes, repeats = Changes(context), Repeats(call.name, identity[1], agent)
         tool = functools.partial(attempt, repeats)
         try:
             with noting(), repeats.noting_failure():

@@ -36,6 +36,8 @@ _FAILED_AT = "_flotilla_failed_at"
 
 #: Set for an agent that makes other steps if it asks, so that a replay cannot ask in its place.
 needs_same_approvals = ContextVar("flotilla.needs_same_approvals", default=False)
+#: Stands for the call of a model that this task starts, also if middleware starts it again.
+starting_call: ContextVar[object] = ContextVar("flotilla.starting_call", default=None)
 #: That of the starting call, unless an operator has had to accept it.
 lost_argument: ContextVar[Unknown | None] = ContextVar("flotilla.lost_argument", default=None)
 
@@ -111,6 +113,7 @@ class Decisions:
             key=lambda each: (each.call != call, each.owner is not run, len(each.decisions)),
             default=OpenCall(call, key, run),
         )
+        starting_call.set(entry)
         origin.set(enclosing_origin() + own_place.get() if entry.key == key else entry.key)
         recorded = await self._fix(entry, wanted, detail)
         may_differ = not needs_same_approvals.get() and (context is None or not entry.has_siblings)

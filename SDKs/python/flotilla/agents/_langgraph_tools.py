@@ -2,6 +2,7 @@
 
 import dataclasses
 import functools
+import re
 from collections.abc import Callable
 from copy import deepcopy
 from typing import Any
@@ -303,8 +304,10 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
 def _direct_call(identity: str, node: Any, options: dict[str, Any], context: object) -> DirectCall:
     """LangChain tags the callbacks of a chain's later attempts."""
     run, tags = run_of(node), getattr(options.get("callbacks"), "tags", ())
-    attempts = getattr(run, "node_attempt", 1), *(each for each in tags if each.startswith("retry:attempt:"))
-    return DirectCall((identity, getattr(run, "task_id", None), id(context)), attempts)
+    numbers = [int(each.rpartition(":")[2]) for each in tags if re.fullmatch(r"retry:attempt:\d+", each)]
+    return DirectCall(
+        (identity, getattr(run, "task_id", None), id(context)), (getattr(run, "node_attempt", 1), *numbers)
+    )
 
 
 def _given(tool: BaseTool, input: Any) -> Any:

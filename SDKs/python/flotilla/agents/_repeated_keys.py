@@ -8,44 +8,55 @@ from typing import NamedTuple
 from .. import _attempts
 from .._encoding import warn
 from .._error_classes import causes
+from ._decisions import starting_call
 from ._errors import CallFailed
 from ._replay import local
 
 
 class DirectCall(NamedTuple):
-    """A call that no model has made. An equal one repeats it only in another attempt of a node or a chain."""
+    """A call that no model has made. An equal one repeats it only in a later attempt of a node or a chain."""
 
     identity: object
-    attempts: object
+    #: The attempt of its node, and those of the chains around it.
+    attempts: tuple[int, ...]
+
+
+class _Failure(NamedTuple):
+    call: object
+    attempts: tuple[int, ...]
+    #: It is empty if the failure has not recorded it.
+    key: str
 
 
 direct_call: ContextVar[DirectCall | None] = ContextVar("flotilla.direct_call", default=None)
 
 
 def own_part() -> str:
-    """In a tool's step: returns its key without the run, which a fork replaces."""
+    """In a step: returns its key without the run, which a fork replaces."""
     attempt = _attempts.current.get()
-    _, mark, rest = (attempt.key.decode() if attempt else "").rpartition("/tool:")
-    return mark and mark + rest
+    return attempt.key.decode().partition("/")[2] if attempt else ""
 
 
 class Repeats:
-    """One step of a call. The same call of another agent, or of later workflow code, has its own key."""
+    """One step of a call."""
 
-    def __init__(self, tool: str, identity: object, agent: object) -> None:
-        direct = direct_call.get() or DirectCall(identity, None)
-        identity, self._attempts = direct.identity, direct.attempts
-        self._tool, self._has_agent = tool, agent is not None
-        #: The attempts and the keys of the failures that nothing has repeated.
-        self._failed = local("failed keys", dict[object, list[tuple[object, str]]])
-        self._call = agent, tool, identity
-        #: It is empty if the earlier failure has not recorded it.
-        self._part: str | None = None
-        for failure in self._failed.get(self._call, ()):
-            if self._attempts is None or failure[0] != self._attempts:
-                self._part = failure[1]
-                self._failed[self._call].remove(failure)
-                break
+    def __init__(self, tool: str, arguments: str, agent: object) -> None:
+        direct = direct_call.get()
+        self._tool, self._attempts = tool, direct.attempts if direct else ()
+        self._call = (agent, direct.identity) if direct else starting_call.get()
+        #: Those with equal arguments that nothing has repeated.
+        self._failures = local("failed calls", dict[object, list[_Failure]])
+        self._group = tool, arguments
+        failures = self._failures.get(self._group, [])
+        earlier = [
+            each for each in failures if each.call == self._call and (not direct or each.attempts < self._attempts)
+        ]
+        # A chain repeats its latest call, and a node starts with its first.
+        in_chain = [each for each in earlier if each.attempts[:1] == self._attempts[:1]]
+        if repeated := next(iter(in_chain[-1:] + earlier), None):
+            failures.remove(repeated)
+        self._key = repeated.key if repeated else ""
+        self._is_in_doubt = not self._key and bool(repeated or (direct and failures))
 
     def inherit_key(self) -> None:
         """In the step: precedes the tool."""
@@ -57,13 +68,13 @@ class Repeats:
             if check is not None:
                 check()
             warn(
-                f"a framework repeats tool '{self._tool}' with another idempotency key, after a timeout or a "
-                "registered error; give the tool a retry of its own, or derive the key from the call's ID"
+                f"tool '{self._tool}' has failed, and an equal call runs with another idempotency key; "
+                "if that is a retry, give the tool a retry of its own, or pass it a key"
             )
 
-        if self._part:
-            attempt.key = attempt.key.removesuffix(own_part().encode()) + self._part.encode()
-        elif self._part is not None:
+        if self._key:
+            attempt.key = attempt.key.partition(b"/")[0] + b"/" + self._key.encode()
+        elif self._is_in_doubt:
             attempt.check_key = check_and_warn
 
     @contextlib.contextmanager
@@ -73,7 +84,6 @@ class Repeats:
             yield
         except BaseException as problem:
             links = [each for link in causes(problem) for each in (link, getattr(link, "cause", None))]
-            if self._has_agent:
-                parts = (each.key for each in links if isinstance(each, CallFailed))
-                self._failed.setdefault(self._call, []).append((self._attempts, self._part or next(parts, "")))
+            key = self._key or next((each.key for each in links if isinstance(each, CallFailed)), "")
+            self._failures.setdefault(self._group, []).append(_Failure(self._call, self._attempts, key))
             raise
