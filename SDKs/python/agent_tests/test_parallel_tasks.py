@@ -180,3 +180,24 @@ async def test_a_node_fails_if_a_new_task_has_taken_the_result_of_another(change
     with pytest.raises(flotilla.RunFailed, match="another input"):
         await answered(body)
     changed_inputs()
+
+
+async def test_workers_that_share_out_items_differently_get_the_results_of_those_items(changed_inputs):
+    @task
+    async def work(name, _):
+        await flotilla.sleep(9 if name == "a" else 1)
+        return name
+
+    async def body():
+        async def worker():
+            while names:
+                name = names.pop(0)
+                results[name] = await work(name, await flotilla.uuid())
+
+        names, results = [*"abcdef"], {}
+        await asyncio.gather(worker(), worker())
+        interrupt("end")
+        return results
+
+    assert await answered(body) == [{name: name for name in "abcdef"}, ["end"]]
+    changed_inputs()

@@ -175,6 +175,9 @@ def first_difference(given: Any, restored: Any, path: str) -> str | None:
         return next(filter(None, found), None)
     # NaN and arrays do not compare as equal.
     is_equal = repr(given) == repr(restored) or (
-        (given == restored) is True and not has_zone(given) and not lost_behaviour(given, restored)
+        (given == restored) is True
+        and "ZoneInfo(" not in repr(given)
+        and not has_zone(given)
+        and not lost_behaviour(given, restored)
     )
     return None if is_equal or (type(given) is tuple and not given and not restored) else path

@@ -7,6 +7,7 @@ import collections
 import contextlib
 import dataclasses
 import functools
+import heapq
 import itertools
 from collections.abc import Coroutine, Iterator
 from contextvars import ContextVar
@@ -44,7 +45,7 @@ next_number: ContextVar[int | None] = ContextVar("flotilla.next_number", default
 _running: ContextVar["_Run | None"] = ContextVar("flotilla.numbered_run", default=None)
 
 
-def _summary(input: object) -> int:
+def _summary(input: object) -> tuple[object, ...]:
     """Stands for an input, or for the outer parts of a large one. A node that runs again draws other message IDs."""
     lines, pending, seen = list[object](), [input], set[int]()
     for value in itertools.islice(pending, _PARTS_MAX):
@@ -59,7 +60,7 @@ def _summary(input: object) -> int:
             elif key not in MANAGED and id(item) not in seen:
                 seen.add(id(item))
                 pending.append(item)
-    return hash(tuple(lines))
+    return tuple(lines)
 
 
 @dataclasses.dataclass(eq=False)
@@ -68,6 +69,8 @@ class _Start:
 
     callee: object
     input: int
+    #: The hashes of the first single values in the input.
+    values: frozenset[int]
     line: _Line
     #: The inline tool around it.
     call: object
@@ -103,6 +106,7 @@ class _Run:
         self._children = collections.Counter[tuple[int, str]]()
         #: The highest number that each branch has drawn from each counter.
         self._latest: dict[tuple[str, _Line], int] = {}
+        self._has_changed_inputs = False
 
     def note_task(self, parent: Branch, child: Branch) -> None:
         """Leaves out the tasks that wrap a call, because a stream and a remembered call have others."""
@@ -117,7 +121,15 @@ class _Run:
 
     def draw(self, counter: str, name: str, callee: object, input: object, nodes: object = None) -> int:
         line = self._lines.get(required("a node").branch().number, ())
-        own = _Start(callee, _summary(input), line, enclosing_call.get(), self.info.node_attempt)
+        summary = _summary(input)
+        own = _Start(
+            callee,
+            hash(summary),
+            frozenset(map(hash, summary[:_EDGE])),
+            line,
+            enclosing_call.get(),
+            self.info.node_attempt,
+        )
         known = self._node.starts[counter, name, nodes]
         found = self._earlier(own, known, name, self._latest.get((counter, line), -1)) if self._resumptions else None
         if found is None:
@@ -144,9 +156,16 @@ class _Run:
                 )
         # The input may hold the time.
         found = next((each for each in known if each.line == own.line and each.number > latest and is_free(each)), None)
+        if (found or self._has_changed_inputs) and len(known) > 1:
+            # Workers that share a queue take other items this time.
+            first, second = heapq.nlargest(2, known, key=lambda each: len(each.values & own.values))
+            found = (
+                first if len(first.values & own.values) > len(second.values & own.values) and is_free(first) else found
+            )
         if found is not None:
+            self._has_changed_inputs = True
             warn(
-                f"a node resumes, and continues its earlier call of '{name}' with another input, as LangGraph does; "
+                f"a node resumes, and continues its earlier call of '{name}' with another input; "
                 "that suits a time or a random value, but skips the work for another item"
             )
         return found
