@@ -65,3 +65,36 @@ async def test_a_run_pauses_before_it_does_what_was_refused(is_allowed, pays_lat
         await run.result()
     assert paid == [1]
     caplog.clear()
+
+
+async def by_unconditional_resume(asks):
+    def review(_):
+        return {"pays": not asks or interrupt("Refund?")}
+
+    graph = StateGraph(dict).add_node(review).add_edge(START, "review").compile(langgraph.checkpointer())
+    await graph.ainvoke({}, THREAD)
+    return (await graph.ainvoke(Command(resume=False), THREAD))["pays"]
+
+
+@pytest.mark.parametrize("continues", [False, True])
+@pytest.mark.parametrize("is_allowed", [by_interrupt, by_unconditional_resume])
+async def test_a_run_does_not_end_with_an_outcome_that_was_refused(is_allowed, continues, caplog):
+    @flotilla.workflow
+    async def flow(pays: bool | None = None) -> bool:
+        if pays is None:
+            pays = await is_allowed(settings["asks"])
+            decided.set()
+            await close.receive()
+            await (flotilla.continue_as_new(pays) if continues else asyncio.sleep(0))
+        return pays
+
+    settings, decided = {"asks": True}, threading.Event()
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        run = await node.start(flow)
+        await asyncio.to_thread(decided.wait, 30)
+        await evict(run)
+        settings["asks"] = False
+        await run.signal(close)
+        await run.resume()
+        assert "a person has refused" in await reason_for_pause(run)
+    caplog.clear()

@@ -54,13 +54,13 @@ async def approval(
         await decisions().move_on()
         origin.set(enclosing_origin() + (call_id := str(call_id or "")))
         if not (outcome := await _ask(name, arguments, call_id, timeout)):
-            await record_answer()
+            await record_answer(outcome.id)
         return outcome
 
 
-async def record_answer() -> None:
+async def record_answer(question: str) -> None:
     """Follows an answer that may be a refusal. The engine starts no new step while a replay lacks this record."""
-    await now("flotilla.answer")
+    await now(f"flotilla.answer:{question}")
 
 
 async def approve(call: ToolCall, timeout: Duration | None, context: object = None) -> ApprovalAnswer:

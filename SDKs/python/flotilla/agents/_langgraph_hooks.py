@@ -177,7 +177,7 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
             interrupt_ids().check(thread_of(self.config), answers)
         if self.checkpointer and not self.is_nested:
             _check_resumable(self.checkpointer, self.checkpoint_config)
-            await record_answer()
+            await interrupt_ids().record_answers(thread_of(self.config), answers)
     if in_workflow() and self.checkpointer and not self.is_nested:
         _check_checkpoint(self.checkpointer, self.checkpoint_config)
     if in_workflow():
@@ -253,6 +253,8 @@ async def _update_seeded(self: Any, config: Any, *args: Any, **kwargs: Any) -> A
         if isinstance(self.checkpointer, Saver) and "configurable" in config:
             _check_checkpoint(self.checkpointer, config)
         await record_seed()
+        if self.interrupt_before_nodes or self.interrupt_after_nodes:
+            await record_answer("breakpoint")
     return await _update(self, config, *args, **kwargs)
 
 

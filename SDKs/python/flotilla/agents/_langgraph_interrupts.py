@@ -3,6 +3,7 @@
 IDs derive from step numbers, which shift if a deploy adds a node or middleware.
 """
 
+import collections
 import dataclasses
 import dis
 import functools
@@ -18,6 +19,7 @@ from langgraph.errors import GraphInterrupt
 from langgraph.types import Interrupt
 
 from .._execution import required
+from ._approvals import record_answer
 from ._calls import refuse
 from ._decisions import decisions
 from ._langgraph_inputs import digest_of_member, members_of
@@ -83,6 +85,8 @@ class InterruptIDs:
         self._unrecorded: list[_Question] = []
         #: The digest of the latest value of each ID. The interrupts of one node share theirs.
         self._values: dict[str, str] = {}
+        #: By thread and ID, the digests of the interrupts that wait for an answer.
+        self._pending = collections.defaultdict[str, dict[str, str]](dict)
         #: The digests of the inputs and values that have differed from their record, and those of the records.
         self._changed, self._former = set[str](), set[str]()
 
@@ -90,7 +94,9 @@ class InterruptIDs:
         """Takes the interrupts of a node. The nodes around a nested graph raise them again."""
         thread, state = thread_of(task.config), task.input
         for each in raised.args[0]:
-            if self._values.get(each.id) != (value := digest_of_member(each.value)):
+            value = digest_of_member(each.value)
+            self._pending[thread][each.id] = _reviewed(each.value) or value
+            if self._values.get(each.id) != value:
                 self._values[each.id] = value
                 self._own.setdefault(each.id, thread)
                 source, subject = _source(task.name, raised), _subject(state, each)
@@ -150,10 +156,19 @@ class InterruptIDs:
             )
         elif subject[1] != recorded[1]:
             change = "an interrupt has another value than when it was shown, and gets the answer to the former one"
-            if is_review:
-                required("a graph").suspect(change)
-            else:
-                required("a graph").doubt(f"{change}; that suits an edit of its wording, but not another question")
+            # A fork accepts its history, and gets only the warning.
+            required("a graph").suspect(change)
+            if not is_review:
+                required("a graph").doubt(
+                    f"{change}; that suits an edit of its wording or a redone step, but not another question"
+                )
+
+    async def record_answers(self, thread: str, answers: object) -> None:
+        """Precedes a resumption. Answers without IDs go to whichever interrupt waits."""
+        pending = self._pending[thread]
+        addressed = [each for each in pending if isinstance(answers, dict) and each in answers]
+        for each in addressed or [*pending]:
+            await record_answer(pending.pop(each))
 
     def check(self, thread: str, answered: Iterable[str]) -> None:
         """LangGraph would drop an answer to an ID that it does not know in this thread."""

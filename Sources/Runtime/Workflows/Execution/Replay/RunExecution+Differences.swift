@@ -44,12 +44,7 @@ extension RunExecution {
         try checkRace("starts \(call.kind) \(call.key)")
         try checkNewBranchErrors()
         if call.isEffectOrSignal { try checkRestoredPatches("starts step \(call.key)") }
-        if call.isEffectOrSignal, state.withLock({ $0.unclaimed.hasAnswerOfPerson }) {
-            throw pause(
-                "this code starts step \(call.key) without having reached a recorded denial, or the answer to an "
-                    + "interrupt, so it may do what a person has refused",
-                remedy: "roll back, or guard the change with 'patched'", accepting: "starts the call")
-        }
+        if call.isEffectOrSignal { try checkAnswersOfPeople("starts step \(call.key)") }
         guard let later else {
             if call.isEffectOrSignal {
                 try checkAnnouncedContinuation("starts step \(call.key)")
@@ -252,6 +247,14 @@ extension RunExecution {
         return hasUndo ? WorkflowFailure(WorkflowError(.compensationFailed, message)) : nil
     }
 
+    private func checkAnswersOfPeople(_ action: @autoclosure () -> String) throws {
+        guard state.withLock({ $0.unclaimed.hasAnswerOfPerson }) else { return }
+        throw pause(
+            "this code \(action()) without having reached a recorded denial, or the answer to an interrupt, so it may "
+                + "do what a person has refused",
+            remedy: "roll back, or guard the change with 'patched'", accepting: "follows this code")
+    }
+
     private func checkAnnouncedContinuation(_ action: @autoclosure () -> String) throws {
         guard state.withLock({ $0.unclaimed.has(RecordKey(.step, .continuing(0))) }) else { return }
         throw pause(
@@ -276,6 +279,7 @@ extension RunExecution {
         try checkOutlastedWait()
         try checkDroppedMessages(isContinuing: false)
         try checkRestoredPatches("returns")
+        try checkAnswersOfPeople("returns")
         try checkAnnouncedContinuation("returns")
         let later = laterRecord
         try checkSkippedPatch("returns")
@@ -375,6 +379,7 @@ extension RunExecution {
     /// Pauses the run if it would continue as new before the end of its history, and so repeat the rest.
     func checkContinuation() throws {
         try checkDroppedMessages(isContinuing: true)
+        try checkAnswersOfPeople("continues as new")
         try checkNewBranchErrors()
         guard let later = laterRecord ?? stepBehindAcceptance else { return try checkEnd("continues as new") }
         record(Self.earlyContinuation, beforeStop: true)
