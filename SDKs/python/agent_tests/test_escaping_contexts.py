@@ -4,12 +4,14 @@ import asyncio
 import contextlib
 import contextvars
 import dataclasses
+import functools
 import gc
 import logging
+import random
 import sqlite3
 import types
 import weakref
-from typing import Annotated
+from typing import Annotated, Literal
 
 import httpx
 import pytest
@@ -176,6 +178,45 @@ def through_a_block(ctx):
         pass
 
 
+def a_member_through_a_keyword_of_requests(ctx):
+    Coupons().charge(params=ctx.deps.stock)
+
+
+def through_a_method_of_strings(ctx):
+    Coupons().join(ctx.deps)
+
+
+def a_member_through_a_shuffle(ctx):
+    random.shuffle(ctx.deps.stock)
+
+
+def a_member_through_a_default(ctx, key: str):
+    ctx.deps.stock.get(key, ctx.deps.wallets[0]).cents = 0
+
+
+def through_a_check_before_an_append(ctx):
+    if not ctx.deps.spare:
+        ctx.deps.log.append("a")
+
+
+def metered(function):
+    @functools.wraps(function)
+    def wrapper(*args):
+        args[0].left -= 1
+        return function(*args)
+
+    return wrapper
+
+
+@metered
+def count(shop):
+    return len(shop.log)
+
+
+def through_a_decorator(ctx):
+    count(ctx.deps)
+
+
 coupons = Coupons()
 SERVICES = {"eu": coupons}
 ESCAPES = [each for name, each in list(globals().items()) if "through" in name]
@@ -208,16 +249,23 @@ def test_a_tool_stays_parallel_if_all_its_uses_of_the_context_are_known():
     def describe(query: Annotated[str, "Context for the search"]):
         return HANDLERS[query](query)
 
+    def retrieve(ctx):
+        return [each["context"].strip() + each.context.strip() for each in ctx.deps.db.search()]
+
+    def on_a_thread(ctx):
+        return asyncio.to_thread(look, ctx)
+
     def greet(name):
         return f"hello {name}"
 
-    assert [access_of(each, Shop()) for each in (search, describe, greet, summarise)] == ["reads"] * 4
+    tools = search, describe, retrieve, on_a_thread, greet, summarise
+    assert [access_of(each, Shop()) for each in tools] == ["reads"] * len(tools)
 
 
 def test_a_member_that_is_none_is_no_part_if_its_type_is_immutable():
     @dataclasses.dataclass
     class Query:
-        region: str | None = None
+        region: Literal["eu"] | httpx.Client | None = None
         filters: dict | None = None
 
     def by_region(ctx):

@@ -201,3 +201,19 @@ async def test_workers_that_share_out_items_differently_get_the_results_of_those
 
     assert await answered(body) == [{name: name for name in "abcdef"}, ["end"]]
     changed_inputs()
+
+
+async def test_the_tasks_of_one_branch_keep_their_order_whatever_their_inputs_share(changed_inputs):
+    @task
+    async def work(name, *_):
+        return name
+
+    async def body():
+        draws = [(1, 3), (2, 4)][:: -1 if next(runs) % 2 else 1]
+        results = [await work(name, *drawn) for name, drawn in zip("ab", draws, strict=True)]
+        interrupt("end")
+        return results
+
+    runs = itertools.count()
+    assert await answered(body) == [["a", "b"], ["end"]]
+    changed_inputs()

@@ -38,9 +38,12 @@ async def test_retry_middleware_keeps_the_key_and_the_models_next_call_has_anoth
     assert keys[0] == keys[1] == keys[2] != keys[3]
 
 
-async def test_the_retry_of_a_chain_keeps_the_key():
+@pytest.mark.parametrize(
+    "chain", [lambda tool: tool, lambda tool: tool | str, lambda tool: tool.with_retry(stop_after_attempt=2) | str]
+)
+async def test_the_retry_of_a_chain_keeps_the_key(chain):
     charge = charging(keys := [])
-    await result_of(lambda _: charge.with_retry().ainvoke({}))
+    await result_of(lambda _: chain(charge).with_retry().ainvoke({}))
     assert keys == keys[:1] * 3
 
 

@@ -111,6 +111,8 @@ class AgentRun:
     _is_failing = _is_ending = _is_over = False
     #: The retry or the fallback of LangChain that this run stands for, if it has one input.
     wrapper: object = None
+    #: The number of that wrapper's attempt.
+    attempt = 1
     #: Identifies the latest response of its model.
     response_id = ""
     #: These compare the run's end with the history. They get its error, or None, after its tools have ended.
@@ -375,6 +377,16 @@ def start_over(wrapper: object) -> None:
     """Precedes another attempt of a retry or a fallback."""
     if (run := _current.get()) is not None and run.wrapper is wrapper:
         run.lose(run, bars=True)
+        run.attempt += 1
+
+
+def attempts_of_chains() -> list[int]:
+    """Returns those of the retries and fallbacks around the running code, from the outermost."""
+    run, attempts = _current.get(), list[int]()
+    while run is not None:
+        attempts[:0] = [] if run.wrapper is None else [run.attempt]
+        run = run._outer
+    return attempts
 
 
 @contextlib.contextmanager

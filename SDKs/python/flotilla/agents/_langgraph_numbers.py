@@ -156,7 +156,7 @@ class _Run:
                 )
         # The input may hold the time.
         found = next((each for each in known if each.line == own.line and each.number > latest and is_free(each)), None)
-        if (found or self._has_changed_inputs) and len(known) > 1:
+        if (found or self._has_changed_inputs) and any(each.line != known[0].line for each in known):
             # Workers that share a queue take other items this time.
             first, second = heapq.nlargest(2, known, key=lambda each: len(each.values & own.values))
             found = (

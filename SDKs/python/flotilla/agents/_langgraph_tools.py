@@ -2,7 +2,6 @@
 
 import dataclasses
 import functools
-import re
 from collections.abc import Callable
 from copy import deepcopy
 from typing import Any
@@ -21,7 +20,7 @@ from .._encoding import Duration
 from .._execution import in_workflow, required
 from ..errors import Rejected, WrongState
 from . import _langgraph_hooks
-from ._agent_runs import enclosing_origin, own_place, started_tools
+from ._agent_runs import attempts_of_chains, enclosing_origin, own_place, started_tools
 from ._aliases import copied
 from ._approvals import approve, denial
 from ._calls import (
@@ -282,7 +281,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 lambda: place_of(call.name, key, None, context, settings_of(config)),
             )
         own_place.set(f"#{place}" if place else "")
-        direct_call.set(None if decisions().expects(call) else _direct_call(identity + binding, node, kwargs, context))
+        direct_call.set(None if decisions().expects(call) else _direct_call(identity + binding, node, context))
         try:
             asking = functools.partial(approve, call, timeout)
             if needs_approval and not (answer := await once(config, "approval", identity, asking, detail=binding)):
@@ -301,12 +300,13 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
     return extended(inner, "tool", run, ainvoke, arun, _to_args_and_kwargs)
 
 
-def _direct_call(identity: str, node: Any, options: dict[str, Any], context: object) -> DirectCall:
-    """LangChain tags the callbacks of a chain's later attempts."""
-    run, tags = run_of(node), getattr(options.get("callbacks"), "tags", ())
-    numbers = [int(each.rpartition(":")[2]) for each in tags if re.fullmatch(r"retry:attempt:\d+", each)]
+def _direct_call(identity: str, node: Any, context: object) -> DirectCall:
+    run, chains = run_of(node), attempts_of_chains()
+    # The first attempt of a chain repeats nothing.
+    while chains[-1:] == [1]:
+        chains.pop()
     return DirectCall(
-        (identity, getattr(run, "task_id", None), id(context)), (getattr(run, "node_attempt", 1), *numbers)
+        (identity, getattr(run, "task_id", None), id(context)), (getattr(run, "node_attempt", 1), *chains)
     )
 
 

@@ -6,20 +6,17 @@ import dataclasses
 import functools
 import inspect
 import linecache
-import re
 import types
 import typing
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any
+
+from pydantic import BaseModel
 
 from .._guard import allow_io
 
 #: The classes in which the frameworks pass a context.
 _HOLDER_TYPES = frozenset({"RunContext", "RunContextWrapper", "ToolRuntime", "Runtime"})
-_IMMUTABLE_WORDS = frozenset(
-    {"Decimal", "None", "Optional", "UUID", "bool", "class", "date", "datetime", "decimal", "float", "int", "str"}
-    | {"typing", "uuid"}
-)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -65,17 +62,42 @@ def _is_holder(annotation: Any, scope: dict[str, Any]) -> bool:
 
 def holders_of(tool: types.FunctionType, bound: int) -> Iterator[str]:
     """Yields the parameters that may get the framework's object."""
-    for place, name in enumerate(parameters_of(tool.__code__)[bound:]):
+    for name in parameters_of(tool.__code__)[bound:]:
         annotation = tool.__annotations__.get(name)
         is_untyped = annotation in (None, Any, "Any")
-        if (place == 0 or name == "runtime") if is_untyped else _is_holder(annotation, tool.__globals__):
+        if (
+            name.endswith(("ctx", "context", "runtime", "wrapper"))
+            if is_untyped
+            else _is_holder(annotation, tool.__globals__)
+        ):
             yield name
 
 
-def is_declared_immutable(kind: type, field: str) -> bool:
-    """Whether a field's annotation allows only single values, such as `str | None`."""
-    declared = next((found[field] for each in kind.__mro__ if field in (found := inspect.get_annotations(each))), None)
-    return declared is not None and _IMMUTABLE_WORDS.issuperset(re.findall(r"\w+", str(declared)))
+def _is_single(declared: Any) -> bool:
+    if (origin := typing.get_origin(declared)) in (typing.Union, types.UnionType):
+        return all(map(_is_single, typing.get_args(declared)))
+    if origin is not None or not inspect.isclass(declared) or declared in (Any, object):
+        return origin is typing.Literal
+    is_data = dataclasses.is_dataclass(declared) or issubclass(declared, BaseModel | Collection)
+    return issubclass(declared, str | bytes) or not is_data
+
+
+@functools.lru_cache(maxsize=1024)
+def is_declared_single(kind: type, field: str) -> bool:
+    """Whether a field's annotation allows no container, as `str | None` or that of a client does."""
+    with contextlib.suppress(Exception):
+        return _is_single(typing.get_type_hints(kind)[field])
+    return False
+
+
+def opens_arguments(code: types.CodeType) -> bool:
+    """Whether a function takes a value out of its `*args` or `**kwargs`."""
+    count = bool(code.co_flags & inspect.CO_VARARGS) + bool(code.co_flags & inspect.CO_VARKEYWORDS)
+    names = code.co_varnames[len(parameters_of(code)) :][:count]
+    return any(
+        getattr(node, "id", None) in names and isinstance(parent, ast.Assign | ast.Attribute | ast.For | ast.Subscript)
+        for node, parent in (source_of(code).parents.items() if names else ())
+    )
 
 
 def free_value(function: types.FunctionType, name: str) -> object:

@@ -5,11 +5,14 @@ it is listed here as harmless. The search need not track a part any further, bec
 """
 
 import ast
+import asyncio
 import collections
 import dataclasses
 import enum
 import functools
 import inspect
+import itertools
+import random
 import sys
 import types
 from collections.abc import Callable
@@ -23,14 +26,23 @@ from ._helpers import refers_to
 from ._members import all_members, encoded_members, public_members
 from ._outlines import is_of_application
 from ._shared_locks import Lock
-from ._sources import attribute_of, free_value, holders_of, is_declared_immutable, package_of, parameters_of, source_of
+from ._sources import (
+    attribute_of,
+    free_value,
+    holders_of,
+    is_declared_single,
+    opens_arguments,
+    package_of,
+    parameters_of,
+    source_of,
+)
 
 #: The attributes and keywords under which the frameworks pass a context.
 _HOLDERS = ("deps", "context")
 _FRAMEWORKS = ("agents", "flotilla", "langchain_core", "langgraph", "pydantic_ai")
 #: These functions and methods return nothing that is a part of their argument.
 _READERS = frozenset(
-    {"all", "any", "asdict", "bool", "count", "deepcopy", "dumps", "format", "hasattr", "index", "isinstance", "join"}
+    {"all", "any", "asdict", "bool", "count", "deepcopy", "dumps", "hasattr", "index", "isinstance"}
     | {"keys", "len", "model_dump", "model_dump_json", "print", "repr", "str", "type"}
     | {"debug", "error", "exception", "info", "warning"}
 )
@@ -39,6 +51,7 @@ _FLAT_READERS = frozenset(
     {"copy", "dict", "enumerate", "frozenset", "get", "items", "list", "max", "min", "set", "sorted", "sum", "tuple"}
     | {"values", "zip"}
 )
+_HTTP_METHODS = frozenset({"create", "delete", "get", "patch", "post", "put", "request", "stream"})
 _HTTP_KEYWORDS = frozenset({"cookies", "headers", "json", "params"})
 #: Each takes an object of a call, and whether that call gets the context. If it is an agent that will share the
 #: context, they return the functions of its tools.
@@ -62,9 +75,10 @@ class _Value:
 
     @functools.cached_property
     def is_flat(self) -> bool:
-        """Whether it is a collection of immutable values. An earlier call may put anything into an empty one."""
+        """Whether it is a collection of immutable values. An earlier call may fill an empty one, or replace None."""
         items = self.value.values() if isinstance(self.value, dict) else self.value
-        return type(self.value) in (dict, list, set) and bool(items) and all(map(_is_immutable, items))
+        is_filled = type(self.value) in (dict, list, set) and bool(items)
+        return is_filled and all(each is not None and _is_immutable(each) for each in items)
 
 
 _UNKNOWN, _HOLDER = _Value(), _Value(kind=_Kind.HOLDER)
@@ -120,7 +134,8 @@ class _Search:
             _Body(self, function, names, depth).search()
         unnamed = [*given[code.co_argcount :], *(named[name] for name in named if name not in parameters_of(code))]
         is_named = all(each.kind is _Kind.OTHER for each in unnamed)
-        return is_followed or (is_named and bool(source_of(code).parents))
+        is_followed &= not opens_arguments(code) or (is_named and depth > 0)
+        return is_followed or (inner is None and is_named and bool(source_of(code).parents))
 
     def part(self, owner: _Value, name: object) -> _Value:
         """Returns a member or an item of a part."""
@@ -130,7 +145,8 @@ class _Search:
             self.used |= {name} if is_root else set()
             value = members[name] if name in members else getattr(type(owner.value), str(name), None)
             if value is None:
-                is_shared = is_declared_immutable(type(owner.value), str(name))
+                kind: type = type(owner.value)
+                is_shared = is_declared_single(kind, str(name))
             else:
                 is_shared = _is_immutable(value) or (is_root and not encoded_members({"": value}))
             self._parts[key] = _Value(value, _Kind.OTHER if is_shared else _Kind.PART)
@@ -183,23 +199,33 @@ class _Body:
             case ast.Name(name):
                 return self._names.get(name) or _Value(free_value(self._function, name))
             case ast.Attribute(inner, name):
-                return self._member(self._value(inner), name)
+                return (
+                    self._search.context
+                    if name in _HOLDERS and self._may_hold(inner)
+                    else self._member(self._value(inner), name)
+                )
             case ast.Subscript(inner, key) | ast.Call(ast.Attribute(inner, "get"), [key, *_]):
                 owner = self._value(inner)
                 if owner.kind is _Kind.PART and isinstance(owner.value, dict | list | tuple):
-                    if isinstance(key, ast.Constant):
+                    has_default = (
+                        isinstance(node, ast.Call) and isinstance(node.args[-1], ast.Constant) and node.args[1:]
+                    )
+                    if isinstance(key, ast.Constant) and not (has_default and owner.is_flat):
                         return self._search.part(owner, key.value)
                     return _UNKNOWN if owner.is_flat else _Value(kind=_Kind.PART)
-                is_holder = isinstance(key, ast.Constant) and key.value in _HOLDERS and owner.kind is not _Kind.PART
-                return self._search.context if is_holder else _UNKNOWN
+            case ast.Call(ast.Name("get_runtime") | ast.Attribute(_, "get_runtime")):
+                return _HOLDER
             case ast.IfExp(_, first, second) | ast.BoolOp(_, [first, *_, second]):
                 return max(self._value(first), self._value(second), key=lambda each: each.kind.value)
         return _UNKNOWN
 
+    def _may_hold(self, node: ast.AST) -> bool:
+        """Whether a value may be the framework's object. A tool may get that in a parameter of any type."""
+        is_parameter = getattr(node, "id", None) in parameters_of(self._function.__code__) and self._depth == 0
+        return self._value(node).kind is _Kind.HOLDER or (is_parameter and self._value(node).kind is _Kind.OTHER)
+
     def _member(self, owner: _Value, name: str) -> _Value:
         if owner.kind is not _Kind.PART:
-            if name in _HOLDERS:
-                return self._search.context
             return _UNKNOWN if owner.value is None else _Value(attribute_of(owner.value, name))
         # `_is_harmless` judges methods and properties.
         return _UNKNOWN if self._code_of(owner, name) is not None else self._search.part(owner, name)
@@ -221,7 +247,8 @@ class _Body:
                     return self._is_harmless_method(parent, value, code)
                 return not name.startswith("__")
             case ast.Attribute(_, name, context):
-                return isinstance(context, ast.Load) or (is_root and name.startswith("_"))
+                is_private = is_root and name.startswith("_") and self._code_of(value, name) is None
+                return isinstance(context, ast.Load) or is_private
             case ast.Assign([target]) | ast.AnnAssign(target):
                 return self._is_local(target)
             case ast.IfExp(_, first, second) | ast.BoolOp(_, [first, second]) if node in (first, second):
@@ -230,7 +257,7 @@ class _Body:
             case ast.Call(callee) | ast.keyword(callee) if callee is not node:
                 # `_call` judges these.
                 return True
-        self._search.reads |= value.value is not None
+        self._search.reads = True
         match parent:
             case ast.Subscript(_, _, context):
                 is_plain = isinstance(value.value, dict | list | tuple)
@@ -247,6 +274,9 @@ class _Body:
     def _is_harmless_method(self, node: ast.Attribute, owner: _Value, code: Any) -> bool:
         call = self._source.parents[node]
         is_called = isinstance(call, ast.Call) and call.func is node
+        if isinstance(code, staticmethod | classmethod) and isinstance(call, ast.Call) and is_called:
+            method = getattr(type(owner.value), node.attr)
+            return self._search.visit(method, *self._arguments(call), self._depth + 1)
         if inspect.isfunction(code) and self._search.is_own(code):
             given, named = self._arguments(call) if is_called else ([], {})  # type: ignore[arg-type]
             # `super()` hides the object.
@@ -258,7 +288,13 @@ class _Body:
             return True
         self._search.reads = True
         is_item = node.attr == "get" and isinstance(owner.value, dict)
-        return is_called and (is_item or node.attr in _READERS or (node.attr in _FLAT_READERS and owner.is_flat))
+        # `get` may return its default.
+        has_parts = isinstance(call, ast.Call) and any(self._value(each).kind is _Kind.PART for each in call.args)
+        return (
+            is_called
+            and not has_parts
+            and (is_item or node.attr in _READERS or (node.attr in _FLAT_READERS and owner.is_flat))
+        )
 
     def _arguments(self, call: ast.Call) -> tuple[list[_Value], dict[str, _Value]]:
         return [*map(self._value, call.args)], {each.arg or "**": self._value(each.value) for each in call.keywords}
@@ -274,6 +310,12 @@ class _Body:
             search.reads |= not search.is_own(method) and any(each.value is not None for each in parts)
             return
         callee = self._value(call.func).value
+        if callee is asyncio.to_thread and given:
+            callee = given.pop(0).value
+        unpacked = itertools.dropwhile(lambda each: not isinstance(each, ast.Starred), call.args)
+        if any(self._value(each).kind is not _Kind.OTHER for each in unpacked):
+            # The position of that argument is unknown.
+            callee = None
         gets_context = any(each.value is search.context.value for each in parts)
         for node in ast.walk(call):
             agent = self._value(node).value if isinstance(node, ast.Name | ast.Attribute) else None
@@ -293,15 +335,17 @@ class _Body:
             return True
         name = getattr(call.func, "attr", getattr(call.func, "id", ""))
         is_library = callable(callee) and not self._search.is_own(callee)
-        if str(place).removeprefix("extra_") in _HTTP_KEYWORDS or (
-            isinstance(call.func, ast.Attribute) and name in ("format", "join")
-        ):
-            return argument.kind is _Kind.PART and (is_library or callee is None)
+        if str(place).removeprefix("extra_") in _HTTP_KEYWORDS and name in _HTTP_METHODS and callee is None:
+            return argument.kind is _Kind.PART and argument.value is not self._search.context.value
+        if name in ("format", "join") and isinstance(call.func, ast.Attribute):
+            return isinstance(call.func.value, ast.Constant) or isinstance(self._value(call.func.value).value, str)
         if place in _HOLDERS and argument.value is self._search.context.value:
             # The search has followed the tools of that delegate.
             return package_of(callee) in _FRAMEWORKS
         receiver = getattr(callee, "__self__", None)
-        is_of_client = receiver is not None and not inspect.ismodule(receiver) and parts_of(receiver) is None
+        is_of_client = not isinstance(receiver, types.ModuleType | random.Random | None) and parts_of(receiver) is None
+        if str(place).removeprefix("extra_") in _HTTP_KEYWORDS:
+            return is_library and argument.kind is _Kind.PART
         return is_library and (name in _READERS or (argument.is_flat and (name in _FLAT_READERS or is_of_client)))
 
 
