@@ -406,3 +406,14 @@ async def test_the_error_for_a_value_without_json_gives_the_cause(caplog):
     ask = asker("pydantic-ai", act, 1)
     await result_of(workflow)
     caplog.clear()
+
+
+@pytest.mark.parametrize("context", [httpx.AsyncClient(), logging.getLogger("shop")])
+def test_tools_stay_parallel_if_their_context_is_an_object_of_a_library(context):
+    def fetch(ctx):
+        return ctx.deps.get("/")
+
+    def log(ctx):
+        ctx.deps.getChild("fetch")
+
+    assert access_of(fetch if isinstance(context, httpx.AsyncClient) else log, context) == "reads"

@@ -15,7 +15,7 @@ import itertools
 import random
 import sys
 import types
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextvars import copy_context
 from typing import Any
 
@@ -23,7 +23,7 @@ from .._steps import Step
 from ._aliases import attributes_of, containers_of, parts_of
 from ._context_locks import Access, is_mutable
 from ._helpers import refers_to
-from ._members import all_members, encoded_members, public_members
+from ._members import all_members, encoded_members, is_client, public_members
 from ._outlines import is_of_application
 from ._shared_locks import Lock
 from ._sources import (
@@ -286,6 +286,9 @@ class _Body:
         if is_called and node.attr in ("append", "extend") and isinstance(owner.value, list):
             self._search.appends = True
             return True
+        if parts_of(owner.value) is None and not isinstance(owner.value, Collection):
+            # A library's object, such as a pool, is the context.
+            return is_called
         self._search.reads = True
         is_item = node.attr == "get" and isinstance(owner.value, dict)
         # `get` may return its default.
@@ -364,6 +367,8 @@ def access_of(function: object, context: object) -> Access:
     """
     if context is None:
         return None
+    if is_client(context):
+        return "reads"
     search, members = _Search(function, context), all_members(context)
     try:
         search.visit_tool(function)
