@@ -183,3 +183,30 @@ def test_a_class_that_only_a_tool_imports_is_restored_in_another_process(tmp_pat
     (tmp_path / "lazy_billing.py").write_text("import enum\nclass Plan(enum.Enum):\n    FREE = 1\n")
     monkeypatch.syspath_prepend(tmp_path)
     assert from_classes({"class": "lazy_billing:Plan", "value": 1}) is sys.modules.pop("lazy_billing").Plan.FREE
+
+
+@dataclasses.dataclass
+class Invoice(Order):
+    is_refunded = False
+
+    def __post_init__(self):
+        self.is_paid, self.double = False, self.count * 2
+
+
+@pytest.mark.parametrize("attribute", [None, "is_paid", "discount", "is_refunded"])
+async def test_a_tool_cannot_lose_an_attribute_of_a_dataclass_that_is_no_field(attribute):
+    async def act(desk, number):
+        desk.orders.append(Invoice(2))
+        if attribute:
+            setattr(desk.orders[0 if attribute == "is_refunded" else 1], attribute, True)
+
+    async def shop(_):
+        try:
+            await ask(desk := Desk([Invoice()], Order()))
+        except flotilla.Unencodable as error:
+            return str(error)
+        return desk.orders[1].double
+
+    ask = asker("openai-agents", act, 1)
+    outcome = await result_of(shop)
+    assert attribute in outcome if attribute else outcome == 4

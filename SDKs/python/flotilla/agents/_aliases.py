@@ -106,6 +106,22 @@ class Aliases:
             f"{path}/{name}": item for path, each in self._objects.items() for name, item in _unrecorded(each).items()
         }
 
+    def has_default(self, path: str) -> bool:
+        """Whether the class of a container has a value for one of those attributes."""
+        holder, _, name = path.rpartition("/")
+        return type(getattr(type(self._objects.get(holder)), name, None)) in (bool, int, float, str)
+
+    def new_attributes(self, name: str, value: object) -> dict[str, object]:
+        """Returns the attributes that JSON lacks of the dataclasses that a call has put into a member."""
+        known = self.identities()
+        return {
+            f"{path}/{key}": item
+            for path, each in _walk(value, name)
+            if dataclasses.is_dataclass(each) and id(each) not in known
+            for key, item in _unrecorded(each).items()
+            if not isinstance(getattr(type(each), key, None), functools.cached_property)
+        }
+
     def moves(self, members: dict[str, Any]) -> dict[str, dict[str, str | None]]:
         """Returns for each member the former path of each object that has moved.
 

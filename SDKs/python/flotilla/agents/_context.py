@@ -76,7 +76,18 @@ def _is_same(back: object, value: object, kept: set[int]) -> bool:
     return behaves_alike(value, back, kept) and enums[0] >= enums[1]
 
 
-def _warn_of_losses(name: str, value: object, back: object) -> None:
+def _unrestorable(path: str) -> Unencodable:
+    return Unencodable(
+        f"a tool has set {path!r} of its context, which a replay cannot restore; "
+        "make it a public field that is not excluded"
+    )
+
+
+def _check_losses(name: str, value: object, back: object, aliases: Aliases) -> None:
+    if attributes := encoded_members(aliases.new_attributes(name, value)):
+        restored = encoded_members(aliases.new_attributes(name, back))
+        if lost := [each for each, data in attributes.items() if restored.get(each) != data]:
+            raise _unrestorable(lost[0])
     returned = dict(walk(back))
     for path, part in walk(value):
         # `behaves_alike` has checked the dicts.
@@ -180,13 +191,13 @@ class Changes:
                     if encoded is not None and _is_same(
                         back := _decoded(own, name, plain := parse(encoded)), value, kept
                     ):
-                        _warn_of_losses(name, value, back)
+                        _check_losses(name, value, back, aliases)
                         return change | {"value": plain, "moves": moves} | lost_set_fields(value, back)
                 with contextlib.suppress(ValueError, TypeError):
                     if encoded is not None and behaves_alike(
                         value, back := from_classes(plain := with_classes(value, kept)), kept
                     ):
-                        _warn_of_losses(name, value, back)
+                        _check_losses(name, value, back, aliases)
                         return change | {"withClasses": plain, "moves": moves} | lost_set_fields(value, back)
             remedy = "use values that come back equal from JSON, with classes of a module"
             try:
@@ -206,13 +217,10 @@ class Changes:
             private = (all_members(own) | nested).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.
             for name in encoded_members({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
-                if name not in all_members(own) and attributes.get(name) is None:
+                if name not in all_members(own) and attributes.get(name) is None and not aliases.has_default(name):
                     warn(f"a tool has set {name} of its context, and only that call sees it; that suits a cache")
                     continue
-                raise Unencodable(
-                    f"a tool has set {name!r} of its context, which a replay cannot restore; "
-                    "make it a public field that is not excluded"
-                )
+                raise _unrestorable(name)
             # This is no error, because the object may be a service that outlives the run.
             for name, data in self._shared_data(own, nested).items():
                 if shared.get(name, data) != data:
