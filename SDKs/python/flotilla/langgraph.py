@@ -40,7 +40,7 @@ from .agents._langgraph_nodes import once
 from .agents._langgraph_sends import Branches
 from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_answers, prepared
 from .agents._langgraph_tools import detach, durable_tool, extended
-from .agents._model_requests import request_model
+from .agents._model_requests import request_model, shaping_options
 from .agents._outputs import parsed
 from .agents._overrides import overrides_only_plain
 from .agents._replay import digest
@@ -183,7 +183,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                 identity,
                 answered,
                 _calls_in,
-                detail,
+                [detail, shaping_options(parameters)],
                 context,
                 schemas,
                 given,
@@ -196,7 +196,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         offered += [kwargs.get(name) for name in ("previous_response_id", "conversation")]
         offered += [[(call["name"], call["args"]) for call in getattr(each, "tool_calls", ())] for each in messages]
         detail = digest([self._get_ls_params(**kwargs).get("ls_model_name"), offered, *map(_content, messages)])
-        given = self._get_invocation_params(stop, **kwargs).items()
+        given = (parameters := self._get_invocation_params(stop, **kwargs)).items()
         settings: list[object] = [self._get_ls_params(**kwargs), {k: v for k, v in given if k not in _TRANSPORT}]
         settings += [getattr(self, name, None) for name in _ADDRESSES]
         settings += [list(schema.model_fields)] if is_typed else []

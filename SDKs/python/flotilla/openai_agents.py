@@ -39,7 +39,7 @@ from .agents._connections import guard_connections
 from .agents._decisions import needs_same_approvals
 from .agents._endings import endings
 from .agents._errors import CallFailed
-from .agents._model_requests import request_model
+from .agents._model_requests import request_model, shaping_options
 from .agents._openai_mcp import DURABLE, mcp_server
 from .agents._openai_sessions import DurableSession
 from .agents._openai_tools import USAGE, Invoker
@@ -335,6 +335,7 @@ class _Model(Model):
         schema = kwargs["output_schema"] if "output_schema" in kwargs else args[4]
         prompt += [[each.name for each in tools], schema and schema.name()]
         prompt += [kwargs.get(name) for name in ("previous_response_id", "conversation_id", "prompt")]
+        prompt += [shaping_options(vars(kwargs["model_settings"] if "model_settings" in kwargs else args[2]))]
         prompt += [getattr(each, "vector_store_ids", None) for each in tools]
         prompt += [getattr(each, "filters", None) for each in tools]
         asker, context = _first_agent.get()

@@ -26,7 +26,7 @@ _EDITED = "if a deploy, a clock or a random value has caused the difference"
 
 @dataclasses.dataclass
 class _Call:
-    #: Stands for the model, the system prompt and the tools.
+    #: Stands for the model, its options, the system prompt and the tools.
     prompt: str
     context: str = ""
     #: The same, with the first content of its members. Agents may change what they share with later ones.
@@ -107,7 +107,7 @@ class _Asker:
     def doubt(self, action: str, right: str, wrong: str) -> None:
         required("an agent").doubt(
             f"after a retry, a request of '{self.name}' has the messages of a recorded one, but another model, "
-            f"system prompt or context, and would {action}; that is right {right}, but {wrong}"
+            f"option, system prompt or context, and would {action}; that is right {right}, but {wrong}"
         )
 
 

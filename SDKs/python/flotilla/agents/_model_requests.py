@@ -1,6 +1,7 @@
 """Runs a model request as a step, and checks that its record belongs to it."""
 
 import asyncio
+import re
 import secrets
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Protocol
@@ -18,6 +19,8 @@ from ._replay import digest
 from ._subjects import check_subject, subject_of
 
 _RECANCEL_SECONDS = 0.5
+#: Matches the options that do not shape an answer. Some of them hold IDs that differ in a replay.
+_INCIDENTAL = re.compile("(^|_)(cache|headers|identifier|metadata|retry|stream|timeout|usage|user)(_|$)")
 
 
 class Branches(Protocol):
@@ -57,6 +60,15 @@ def _check_by_order(asker: str, recorded: dict[str, Any], branches: Branches | N
         f"a model request of {_named(asker)} has other messages than its record, and matches by order; that suits an "
         "edited prompt, but repeats and skips work if a loop has another order; strict mode would pause the run"
     )
+
+
+def shaping_options(options: Mapping[str, Any]) -> dict[str, object]:
+    """Returns those that an answer may depend on. One of them may be all that has a customer's data."""
+    return {
+        name: shaping_options(item) if name in ("extra_args", "extra_body") and isinstance(item, Mapping) else item
+        for name, item in options.items()
+        if item is not None and not _INCIDENTAL.search(name)
+    }
 
 
 async def request_model(

@@ -29,7 +29,7 @@ from ._equal_requests import occasion
 from ._events import ToolCall
 from ._left_threads import await_threads
 from ._members import encoded_members
-from ._model_requests import request_model
+from ._model_requests import request_model, shaping_options
 from ._outputs import argument_defaults, restored
 from ._pydantic_arguments import raw_call
 from ._pydantic_ids import check_run_id
@@ -46,9 +46,6 @@ _UNANSWERED = re.compile(r"Timed out after \S+ seconds\.|Request 'tools/call' ti
 
 #: Marks the outcome of a call during which an MCP server has changed its tools.
 _RELISTS = "relists"
-
-#: These settings name messages that a provider keeps.
-_SERVER_STATE = ("previous_response_id", "conversation_id")
 
 #: Returns the options of the tools of a run's agent.
 OptionsOf = Callable[[RunContext[Any]], Mapping[str, Options]]
@@ -213,7 +210,7 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
             self._check_names(agent, ctx, offered.function_tools)
             request, prompt = functools.partial(detached, body), [model, _prompt_of(history)]
             prompt += [offered.output_tools, offered.output_object, [each.name for each in offered.function_tools]]
-            prompt += [item for key, item in (settings or {}).items() if key.endswith(_SERVER_STATE)]
+            prompt += [shaping_options(settings or {})]
             prompt += [getattr(each, "file_store_ids", None) for each in offered.native_tools]
             schemas = {each.name: each.parameters_json_schema for each in offered.function_tools}
             try:
