@@ -210,3 +210,28 @@ async def test_a_tool_cannot_lose_an_attribute_of_a_dataclass_that_is_no_field(a
     ask = asker("openai-agents", act, 1)
     outcome = await result_of(shop)
     assert attribute in outcome if attribute else outcome == 4
+
+
+async def test_a_tool_cannot_lose_such_an_attribute_of_an_equal_replacement(caplog):
+    async def act(desk, number):
+        desk.current = Invoice()
+        desk.current.is_paid = True
+
+    ask = asker("openai-agents", act, 1)
+    with pytest.raises(flotilla.RunFailed, match="is_paid"):
+        await result_of(lambda _: ask(Desk([], Invoice())))
+    caplog.clear()
+
+
+async def test_the_log_names_a_private_attribute_that_a_new_dataclass_loses(caplog):
+    async def act(desk, number):
+        desk.orders.append(order := Order())
+        order._total, desk.current.is_refunded = 3, False
+
+    async def shop(_):
+        await ask(Desk([], Invoice()))
+
+    ask = asker("openai-agents", act, 1)
+    await result_of(shop)
+    assert ["orders/0/_total" in each for each in caplog.messages] == [True]
+    caplog.clear()

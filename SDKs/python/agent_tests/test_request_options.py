@@ -9,6 +9,8 @@ import flotilla
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import openai_agents
+from flotilla.agents._model_requests import shaping_options
+from flotilla.agents._replay import digest
 from shops import SHOPS, reason_for_pause
 from test_langgraph import chat
 
@@ -37,7 +39,7 @@ async def test_a_redone_request_does_not_take_the_answer_to_one_with_other_optio
         failures = []
         for customer in "ann", "bob":
             try:
-                await summarize(name, {"document": await fetch(customer)})
+                await summarize(name, {"user_profile": await fetch(customer)})
             except flotilla.StepFailed as failure:
                 failures.append(failure)
         if failures:
@@ -53,5 +55,11 @@ async def test_a_redone_request_does_not_take_the_answer_to_one_with_other_optio
         assert "came earlier in the run" in await reason_for_pause(run)
         await run.resume(accept=True)
         await run.result()
-    assert [each["document"] for each in server.requests] == ["bob", "ann"]
+    assert [each["user_profile"] for each in server.requests] == ["bob", "ann"]
     caplog.clear()
+
+
+def test_the_comparison_of_options_consumes_no_iterator():
+    parts = iter(["a"])
+    digest(shaping_options({"extra_args": {"prediction": {"content": parts}}}))
+    assert [*parts] == ["a"]

@@ -34,6 +34,7 @@ from .agents import (
 )
 from .agents._calls import Options, refuse
 from .agents._connections import guard_connections
+from .agents._events import without_iterators
 from .agents._langgraph_caches import DeferredCache, with_deferred_cache
 from .agents._langgraph_hooks import graph_names
 from .agents._langgraph_nodes import once
@@ -197,7 +198,10 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         offered += [[(call["name"], call["args"]) for call in getattr(each, "tool_calls", ())] for each in messages]
         detail = digest([self._get_ls_params(**kwargs).get("ls_model_name"), offered, *map(_content, messages)])
         given = (parameters := self._get_invocation_params(stop, **kwargs)).items()
-        settings: list[object] = [self._get_ls_params(**kwargs), {k: v for k, v in given if k not in _TRANSPORT}]
+        settings: list[object] = [
+            self._get_ls_params(**kwargs),
+            without_iterators({k: v for k, v in given if k not in _TRANSPORT}),
+        ]
         settings += [getattr(self, name, None) for name in _ADDRESSES]
         settings += [list(schema.model_fields)] if is_typed else []
         recorded = await once(ensure_config(), "model", identity, start, detail=digest([detail, settings]))

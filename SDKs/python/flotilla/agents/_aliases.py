@@ -106,17 +106,19 @@ class Aliases:
             f"{path}/{name}": item for path, each in self._objects.items() for name, item in _unrecorded(each).items()
         }
 
-    def has_default(self, path: str) -> bool:
-        """Whether the class of a container has a value for one of those attributes."""
+    def default_of(self, path: str) -> object:
+        """Returns the value that the class of a container has for one of those attributes, or None."""
         holder, _, name = path.rpartition("/")
-        return type(getattr(type(self._objects.get(holder)), name, None)) in (bool, int, float, str)
+        default = getattr(type(self._objects.get(holder)), name, None)
+        return None if hasattr(type(default), "__get__") else default
 
     def new_attributes(self, name: str, value: object) -> dict[str, object]:
         """Returns the attributes that JSON lacks of the dataclasses that a call has put into a member."""
-        known = self.identities()
+        known, found = self.identities(), [*_walk(value, name)]
+        found += _walk([*value], name) if isinstance(value, collections.deque) else ()
         return {
             f"{path}/{key}": item
-            for path, each in _walk(value, name)
+            for path, each in found
             if dataclasses.is_dataclass(each) and id(each) not in known
             for key, item in _unrecorded(each).items()
             if not isinstance(getattr(type(each), key, None), functools.cached_property)

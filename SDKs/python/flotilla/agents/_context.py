@@ -76,18 +76,28 @@ def _is_same(back: object, value: object, kept: set[int]) -> bool:
     return behaves_alike(value, back, kept) and enums[0] >= enums[1]
 
 
+class _LostAttributeError(Unencodable):
+    """A tool has set an attribute that the JSON of its object lacks."""
+
+
 def _unrestorable(path: str) -> Unencodable:
-    return Unencodable(
+    return _LostAttributeError(
         f"a tool has set {path!r} of its context, which a replay cannot restore; "
         "make it a public field that is not excluded"
     )
 
 
+def _warn_of_cache(path: str) -> None:
+    warn(f"a tool has set {path} of its context, and only that call sees it; that suits a cache")
+
+
 def _check_losses(name: str, value: object, back: object, aliases: Aliases) -> None:
     if attributes := encoded_members(aliases.new_attributes(name, value)):
         restored = encoded_members(aliases.new_attributes(name, back))
-        if lost := [each for each, data in attributes.items() if restored.get(each) != data]:
-            raise _unrestorable(lost[0])
+        for lost in (each for each, data in attributes.items() if restored.get(each) != data):
+            if not lost.rpartition("/")[2].startswith("_"):
+                raise _unrestorable(lost)
+            _warn_of_cache(lost)
     returned = dict(walk(back))
     for path, part in walk(value):
         # `behaves_alike` has checked the dicts.
@@ -217,10 +227,14 @@ class Changes:
             private = (all_members(own) | nested).items() if own is not self._context else ()
             # A client that is created on first use has no JSON, and may be dropped.
             for name in encoded_members({k: v for k, v in private if k not in members and v is not attributes.get(k)}):
-                if name not in all_members(own) and attributes.get(name) is None and not aliases.has_default(name):
-                    warn(f"a tool has set {name} of its context, and only that call sees it; that suits a cache")
-                    continue
-                raise _unrestorable(name)
+                is_new, default = (
+                    name not in all_members(own) and attributes.get(name) is None,
+                    aliases.default_of(name),
+                )
+                if is_new and default is None:
+                    _warn_of_cache(name)
+                elif not (is_new and default == nested[name]):
+                    raise _unrestorable(name)
             # This is no error, because the object may be a service that outlives the run.
             for name, data in self._shared_data(own, nested).items():
                 if shared.get(name, data) != data:
@@ -241,8 +255,11 @@ class Changes:
                     changes[name] = describe(name, value, after.get(name), moves.get(name))
                 elif moves.get(name) or (name in after and name in _set_fields(own) - were_set):
                     # The workflow's equal value stays if this one cannot be restored.
-                    with contextlib.suppress(Unencodable):
+                    try:
                         changes[name] = describe(name, value, after[name], moves[name])
+                    except Unencodable as problem:
+                        if isinstance(problem, _LostAttributeError):
+                            raise
                 if name in changes and name in _set_fields(own) - were_set:
                     changes[name]["isSet"] = True
                 if name in last:

@@ -176,8 +176,8 @@ class _Places:
             warn_of_context(self._asker.name)
         elif own_place > place or sibling.prompt != recorded.prompt:
             warn(
-                f"requests of '{self._asker.name}' have the same messages and changed system prompts, so they match "
-                "by order; that suits a date or an edit, but not a loop with another order"
+                f"requests of '{self._asker.name}' have the same messages and changed system prompts or options, so "
+                "they match by order; that suits a date or an edit, but not a loop with another order"
             )
 
     async def _is_in_order(self, call: _Call, recorded: _Call, place: int) -> bool:

@@ -13,14 +13,17 @@ from ._calls import Body, Options, record
 from ._decisions import decisions
 from ._endings import endings
 from ._equal_requests import place_of
-from ._events import ToolCall, well_formed
+from ._events import ToolCall, well_formed, without_iterators
 from ._lost_members import Unknown, unknown_arguments
 from ._replay import digest
 from ._subjects import check_subject, subject_of
 
 _RECANCEL_SECONDS = 0.5
-#: Matches the options that do not shape an answer. Some of them hold IDs that differ in a replay.
-_INCIDENTAL = re.compile("(^|_)(cache|headers|identifier|metadata|retry|stream|timeout|usage|user)(_|$)")
+#: The options that do not shape an answer. Some of them hold IDs that differ in a replay.
+_INCIDENTAL = re.compile(
+    "(openai_|anthropic_)?(metadata|prompt_cache_key|safety_identifier|user)|(default|extra)_headers|(request_)?timeout"
+    "|(correlation|request|trace)_id|idempotency_key|include_usage|retry|stream(_options)?"
+)
 
 
 class Branches(Protocol):
@@ -65,9 +68,11 @@ def _check_by_order(asker: str, recorded: dict[str, Any], branches: Branches | N
 def shaping_options(options: Mapping[str, Any]) -> dict[str, object]:
     """Returns those that an answer may depend on. One of them may be all that has a customer's data."""
     return {
-        name: shaping_options(item) if name in ("extra_args", "extra_body") and isinstance(item, Mapping) else item
+        name: shaping_options(item)
+        if name in ("extra_args", "extra_body") and isinstance(item, Mapping)
+        else without_iterators(item)
         for name, item in options.items()
-        if item is not None and not _INCIDENTAL.search(name)
+        if item is not None and not _INCIDENTAL.fullmatch(str(name))
     }
 
 
