@@ -18,6 +18,16 @@ pytestmark = pytest.mark.flotilla
 close = flotilla.Signal("close")
 
 
+async def reason_without_question(run, settings, decided):
+    """Deploys code that does not ask, once the run has had its answer."""
+    await asyncio.to_thread(decided.wait, 30)
+    await evict(run)
+    settings["asks"] = False
+    await run.signal(close)
+    await run.resume()
+    return await reason_for_pause(run)
+
+
 async def by_approval(asks):
     return not asks or bool(await approval("refund"))
 
@@ -54,12 +64,7 @@ async def test_a_run_pauses_before_it_does_what_was_refused(is_allowed, pays_lat
         run = await node.start(flow)
         if is_allowed is by_approval:
             await answer(run, (await events_of(run, ApprovalRequest, 1))[0].id, False)
-        await asyncio.to_thread(decided.wait, 30)
-        await evict(run)
-        settings["asks"] = False
-        await run.signal(close)
-        await run.resume()
-        assert "a person has refused" in await reason_for_pause(run)
+        assert "a person has refused" in await reason_without_question(run, settings, decided)
         assert paid == []
         await run.resume(accept=True)
         await run.result()
@@ -91,10 +96,5 @@ async def test_a_run_does_not_end_with_an_outcome_that_was_refused(is_allowed, c
     settings, decided = {"asks": True}, threading.Event()
     async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
         run = await node.start(flow)
-        await asyncio.to_thread(decided.wait, 30)
-        await evict(run)
-        settings["asks"] = False
-        await run.signal(close)
-        await run.resume()
-        assert "a person has refused" in await reason_for_pause(run)
+        assert "a person has refused" in await reason_without_question(run, settings, decided)
     caplog.clear()

@@ -365,7 +365,9 @@ async def call_tool(
     else:
         call = dataclasses.replace(call, arguments=recordable(call.arguments))
 
-    agent, hides_delegates = owner(), options.inline and not shows_data
+    hides_delegates = options.inline and not shows_data
+    # The tool's own task has no owner.
+    agent = owner()
 
     async def announced() -> Any:
         if show:

@@ -248,7 +248,7 @@ extension RunExecution {
     }
 
     private func checkAnswersOfPeople(_ action: @autoclosure () -> String) throws {
-        guard state.withLock({ $0.unclaimed.hasAnswerOfPerson }) else { return }
+        guard state.withLock({ $0.unclaimed.hasAnswerOfPerson() }) else { return }
         throw pause(
             "this code \(action()) without having reached a recorded denial, or the answer to an interrupt, so it may "
                 + "do what a person has refused",

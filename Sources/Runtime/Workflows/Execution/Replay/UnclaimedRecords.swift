@@ -29,7 +29,7 @@ struct UnclaimedRecords {
 
     /// The records of `now`, `random` and `uuid` that follow another of their name.
     private var values: [RecordKey: Int64] = [:]
-    /// The markers for `hasAnswerOfPerson`, claimed or not.
+    /// The markers for `hasAnswerOfPerson`. Claimed ones are removed lazily.
     private var answers: [RecordKey] = []
     /// The records before the baseline, while it is not known which of them the code has dropped.
     private var exempt: [RecordKey: Int64] = [:]
@@ -215,7 +215,10 @@ struct UnclaimedRecords {
     }
 
     /// Whether the function has not reached a marker that the adapters of agents record after a possible refusal.
-    var hasAnswerOfPerson: Bool { answers.contains(where: has) }
+    mutating func hasAnswerOfPerson() -> Bool {
+        while let last = answers.last, !has(last) { answers.removeLast() }
+        return !answers.isEmpty
+    }
 
     /// Removes and returns a value that the position has passed, although a call has taken an earlier one of its name.
     mutating func takeShiftedValue(at position: Int64, _ names: CallNames) -> RecordKey? {
