@@ -1,6 +1,7 @@
 """Reads the source of a function, and finds values without running the application's code."""
 
 import ast
+import builtins
 import contextlib
 import dataclasses
 import functools
@@ -108,7 +109,7 @@ def free_value(function: types.FunctionType, name: str) -> object:
             return (function.__closure__ or ())[code.co_freevars.index(name)].cell_contents
         return None
     is_local = name in code.co_varnames or name in code.co_cellvars
-    return None if is_local else function.__globals__.get(name, function.__builtins__.get(name))  # type: ignore[attr-defined]
+    return None if is_local else function.__globals__.get(name, vars(builtins).get(name))
 
 
 def attribute_of(owner: object, name: str) -> Any:
