@@ -172,3 +172,36 @@ async def test_a_fork_does_not_repeat_the_events_of_a_failed_tool():
         await run.result()
         await (fork := await run.fork("echo")).result()
         assert len(await events_of(fork, ToolResult)) == 1
+
+
+async def test_the_request_that_a_fork_shows_can_be_answered_before_its_replay(caplog):
+    @flotilla.workflow
+    async def flow() -> bool:
+        if is_forked:
+            await flotilla.Signal("replay", None).receive()
+        asking = asyncio.create_task(approval("pay"))
+        await flotilla.Signal("go", None).receive()
+        await echo(1)
+        return (await asking).approved
+
+    is_forked = False
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        run = await node.start(flow)
+        (request,) = await events_of(run, ApprovalRequest, 1)
+        await evict(run)
+        await run.resume()
+        await run.signal("go")
+        while "echo" not in str(await run.history()):
+            await asyncio.sleep(0.01)
+        await answer(run, request.id, False)
+        assert not await run.result()
+        is_forked = True
+        fork = await run.fork("echo")
+        assert [each.id for each in await events_of(fork, ApprovalRequest, 1)] == [request.id]
+        await answer(fork, request.id, True)
+        is_forked = False
+        await evict(fork)
+        await fork.resume(accept=True)
+        assert await fork.result()
+    # The wait that holds the fork back is a change of its code.
+    caplog.clear()

@@ -19,9 +19,9 @@ from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOu
 from ._agent_runs import enclosing_origin, noting, origin, proceed
 from ._context_locks import Access, access
 from ._decisions import decisions
-from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, recordable
+from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, events, recordable
 from ._replay import count, digest
-from ._withdrawals import announcing_withdrawal, emit_in_step
+from ._withdrawals import announcing_withdrawal, emit_in_step, run_in_step
 
 _DENIED = "The tool call was denied."
 
@@ -136,6 +136,11 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
     async def emit(event: Event) -> None:
         await shield(emit_in_step(f"{event.type}:{id}", event))
 
+    async def announce() -> None:
+        # A fork starts with what steps have written, so it can be answered before its replay.
+        await checkpoint(f"approval:{id}", request.token)
+        await events.emit(request)
+
     shown = recordable(arguments)
     # The encoding sorts sets.
     own = digest([origin.get(), parse(encode(shown))])
@@ -143,8 +148,8 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
     # Some providers reuse the IDs of calls, and a late answer must not approve another call.
     id = (await uuid(f"approval:{name}:{own}")).hex
     decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
-    await checkpoint(f"approval:{id}", decision.token)
-    await emit(request := ApprovalRequest(id, call_id, name, shown, decision.token))
+    request = ApprovalRequest(id, call_id, name, shown, decision.token)
+    await shield(run_in_step(f"{request.type}:{id}", announce))
     outcome = None
     try:
         async with announcing_withdrawal(request):

@@ -23,6 +23,10 @@ async def _run(body: Callable[[], Awaitable[None]]) -> None:
     await body()
 
 
+async def run_in_step(name: str, body: Callable[[], Awaitable[None]]) -> None:
+    await _run.options(name=name)(body)
+
+
 async def emit_in_step(name: str, *emitted: Event) -> None:
     """An emit of workflow code matches by position, and so can take the record of one that this execution lacks."""
 
@@ -30,7 +34,7 @@ async def emit_in_step(name: str, *emitted: Event) -> None:
         for each in emitted:
             await events.emit(each)
 
-    await _run.options(name=name)(emit)
+    await run_in_step(name, emit)
 
 
 @contextlib.asynccontextmanager
