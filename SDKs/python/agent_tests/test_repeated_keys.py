@@ -1,17 +1,18 @@
 """The idempotency key of a tool call that its framework repeats."""
 
+import asyncio
 import contextlib
 
 import pytest
 from langchain.agents import create_agent
-from langchain.agents.middleware import ToolRetryMiddleware
+from langchain.agents.middleware import AgentMiddleware, ToolRetryMiddleware
 from langgraph.graph import START, StateGraph
 from langgraph.types import RetryPolicy
 
 import flotilla
 from flotilla import _encoding
 from flotilla.langgraph import checkpointer, tool
-from shops import result_of
+from shops import deployed, result_of
 from test_langgraph import THREAD, chat, output
 
 pytestmark = pytest.mark.flotilla
@@ -82,9 +83,51 @@ class DeclinedError(Exception):
     pass
 
 
-async def test_the_log_names_a_repeat_whose_failure_has_not_kept_the_key(caplog):
+async def test_a_registered_error_keeps_the_key():
+    await result_of(retrying(charging(keys := [], DeclinedError)), "charge;charge")
+    assert keys[0] == keys[1] == keys[2] != keys[3]
+
+
+@pytest.mark.parametrize("is_of_node", [False, True])
+async def test_a_timeout_keeps_the_key(is_of_node):
+    @tool(retry=None if is_of_node else flotilla.Retry(attempts=1, attempt_timeout=0.3))
+    async def charge() -> str:
+        """Never gives its first answer."""
+        keys.append(flotilla.current_step().idempotency_key)
+        if len(keys) == 1:
+            await asyncio.Event().wait()
+        return "paid"
+
+    async def pay(_):
+        await charge.ainvoke({})
+
+    @flotilla.workflow
+    async def flow() -> None:
+        await graph.ainvoke({})
+
+    keys, policy = [], RetryPolicy(initial_interval=0.01, retry_on=Exception)
+    graph = StateGraph(dict).add_node(pay, retry_policy=policy, timeout=1 if is_of_node else None)
+    graph = graph.add_edge(START, "pay").compile()
+    async with flotilla.Node([flow], memory=True) as node:
+        await (await node.start(flow)).result(timeout=30)
+    assert keys == keys[:1] * 2
+
+
+async def test_the_log_names_a_repeat_whose_key_an_eviction_has_lost(caplog):
+    class Waiting(AgentMiddleware):
+        async def awrap_tool_call(self, request, handler):
+            with contextlib.suppress(DeclinedError):
+                return await handler(request)
+            await flotilla.agents.approval("deploy")
+            return await handler(request)
+
+    async def body(*_):
+        return [await ask("charge")]
+
     _encoding.warn.cache_clear()
-    await result_of(retrying(charging(keys := [], DeclinedError, 1)), "charge")
+    ask = output(create_agent(chat(), [charging(keys := [], DeclinedError, 1)], middleware=[Waiting()]))
+    async with deployed({}, {}, body) as run:
+        await run.result()
     assert len({*keys}) == 2
     assert ["with another idempotency key" in each for each in caplog.messages if "key" in each] == [True]
     caplog.clear()

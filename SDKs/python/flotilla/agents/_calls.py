@@ -399,6 +399,7 @@ async def call_tool(
         tool = functools.partial(attempt, repeats)
         try:
             with noting(), repeats.noting_failure():
+                await repeats.find_key()
                 name, overlaps = f"tool:{call.name}", not takes_turns(context)
                 return await _record(name, tool, options, identity, changes, origin.get(), usage, direct, overlaps)
         except Exception:

@@ -8,9 +8,10 @@ from typing import NamedTuple
 from .. import _attempts
 from .._encoding import warn
 from .._error_classes import causes
-from ._decisions import starting_call
+from .._execution import required
+from ._decisions import decisions, starting_call
 from ._errors import CallFailed
-from ._replay import local
+from ._replay import digest, local
 
 
 class DirectCall(NamedTuple):
@@ -24,8 +25,11 @@ class DirectCall(NamedTuple):
 class _Failure(NamedTuple):
     call: object
     attempts: tuple[int, ...]
+    time: float
     #: It is empty if the failure has not recorded it.
     key: str
+    #: It is empty unless this execution has run the step.
+    seen_key: str
 
 
 direct_call: ContextVar[DirectCall | None] = ContextVar("flotilla.direct_call", default=None)
@@ -55,8 +59,13 @@ class Repeats:
         in_chain = [each for each in earlier if each.attempts[:1] == self._attempts[:1]]
         if repeated := next(iter(in_chain[-1:] + earlier), None):
             failures.remove(repeated)
-        self._key = repeated.key if repeated else ""
-        self._is_in_doubt = not self._key and bool(repeated or (direct and failures))
+        self._repeated, self._key, self._seen_key = repeated, repeated.key if repeated else "", ""
+        self._may_repeat = bool(repeated or (direct and failures))
+
+    async def find_key(self) -> None:
+        """Precedes the step. It records the key of an attempt that has ended without doing so, as by a timeout."""
+        if (failure := self._repeated) is not None and not self._key:
+            self._key = await decisions().fixed(f"key:{digest([self._group, failure.time])}", failure.seen_key)
 
     def inherit_key(self) -> None:
         """In the step: precedes the tool."""
@@ -74,16 +83,20 @@ class Repeats:
 
         if self._key:
             attempt.key = attempt.key.partition(b"/")[0] + b"/" + self._key.encode()
-        elif self._is_in_doubt:
+        elif self._may_repeat:
             attempt.check_key = check_and_warn
+        self._seen_key = own_part()
 
     @contextlib.contextmanager
     def noting_failure(self) -> Iterator[None]:
         """Encloses the step."""
+        execution = required("a tool")
         try:
             yield
         except BaseException as problem:
             links = [each for link in causes(problem) for each in (link, getattr(link, "cause", None))]
             key = self._key or next((each.key for each in links if isinstance(each, CallFailed)), "")
-            self._failures.setdefault(self._group, []).append(_Failure(self._call, self._attempts, key))
+            seen = self._seen_key or (self._repeated.seen_key if self._repeated else "")
+            failure = _Failure(self._call, self._attempts, execution.time(), key, seen)
+            self._failures.setdefault(self._group, []).append(failure)
             raise
