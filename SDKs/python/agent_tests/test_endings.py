@@ -9,6 +9,7 @@ import agents
 import pytest
 from langchain.agents import create_agent
 from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.types import RetryPolicy
 from pydantic import BaseModel, Field
 from pydantic_ai import ModelRetry, NativeOutput, UsageLimits
 
@@ -426,3 +427,52 @@ async def test_a_retry_does_not_undo_the_failure_that_a_parallel_branch_has_hand
         settings["refuses"] = False
         await run.retry()
         assert "its outcome may differ" in await reason_for_pause(run)
+
+
+def retried_graph(node, attempts):
+    policy = RetryPolicy(max_attempts=attempts, initial_interval=0.01, jitter=False) if attempts else None
+    return StateGraph(MessagesState).add_node("clerk", node, retry_policy=policy).add_edge(START, "clerk").compile()
+
+
+def failing_charge(calls, failures):
+    @langgraph.tool
+    async def charge() -> str:
+        """Loses its first answers."""
+        calls.append("charge")
+        if len(calls) <= failures:
+            raise ConnectionError
+        return "paid"
+
+    async def clerk(_):
+        await charge.ainvoke({})
+
+    return clerk
+
+
+@pytest.mark.parametrize(("before", "after"), [(0, 3), (2, 3), (2, 0)])
+async def test_a_run_pauses_before_a_past_node_gets_another_number_of_attempts(before, after):
+    async def body(settings, wait):
+        with contextlib.suppress(ConnectionError):
+            await retried_graph(clerk, settings["attempts"]).ainvoke({"messages": []})
+        await wait()
+        return []
+
+    clerk = failing_charge(calls := [], 2)
+    async with deployed({"attempts": before}, {"attempts": after}, body) as run:
+        assert "a past run of 'clerk'" in await reason_for_pause(run)
+    assert len(calls) == max(before, 1)
+
+
+async def test_a_policy_may_be_the_fix_for_a_node_that_has_failed_the_run():
+    @flotilla.workflow
+    async def flow() -> None:
+        await retried_graph(clerk, attempts).ainvoke({"messages": []})
+
+    clerk, attempts = failing_charge(calls := [], 3), 0
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(flow)).result()
+        attempts = 3
+        await run.retry()
+        await run.result()
+    assert len(calls) == 4

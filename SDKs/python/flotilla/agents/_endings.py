@@ -14,6 +14,7 @@ from decimal import Decimal
 from enum import Enum
 from uuid import UUID
 
+from .. import _failures
 from .._execution import required
 from ._agent_runs import AgentRun, current_agent, enclosing_origin, is_own_failure, owner
 from ._aliases import parts_of
@@ -21,7 +22,7 @@ from ._decisions import OpenCall, Outcome, decisions
 from ._replay import count, digest, is_undone, local
 from ._subjects import subject_of
 
-_MEANINGS = {"continue": "make another request", "answer": "return an answer", "failure": "fail"}
+_MEANINGS = {"continue": "make another request", "answer": "return an answer", "failure": "fail", "retry": "start over"}
 _OF_START = "run:"
 _SCALARS = (str, int, float, Decimal, UUID, date, Enum)
 _SUMMARY_DEPTH = 4
@@ -125,6 +126,12 @@ class Endings:
         for name, point in points + ([(start.name, start.point)] if start and start.point else []):
             await self._check(name, point, _ending(problem), problem)
 
+    async def after_failure(self, node: str, problem: BaseException | None) -> None:
+        """Follows a failed attempt of a graph's node. `problem` is None if another attempt follows."""
+        # A strict run pauses for a bug, and the fixed node may fail and be retried.
+        if problem is None or (is_own_failure(problem) and _failures.bug(problem) is None):
+            await self._check(node, f"{_OF_START}node:{node}", "failure" if problem else "retry", problem)
+
     async def _check(self, name: str, point: str, wanted: str, problem: BaseException | None = None) -> None:
         execution = required("an agent")
         own = dataclasses.astuple(decisions().outcome(problem))
@@ -140,7 +147,7 @@ class Endings:
         execution.doubt(
             f"a past run of '{name or 'a model'}' would {_MEANINGS[wanted]} where its history has it "
             f"{_MEANINGS[recorded]}, so its outcome may differ from the one that the workflow has used; "
-            "a validator, a guardrail, an output type, a limit or a graph's routing has changed"
+            "a validator, a guardrail, an output type, a limit, a retry policy or a graph's routing has changed"
         )
 
 

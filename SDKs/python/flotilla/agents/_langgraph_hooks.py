@@ -24,7 +24,7 @@ from langchain_core.runnables.config import ensure_config, var_child_runnable_co
 from langchain_core.tracers.context import _configure_hooks, register_configure_hook
 from langgraph._internal._runnable import RunnableSeq
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
-from langgraph.pregel import Pregel, _algo, _retry
+from langgraph.pregel import Pregel, _algo, _retry, _runner
 from langgraph.pregel._loop import AsyncPregelLoop, PregelLoop
 from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
@@ -34,7 +34,7 @@ from .. import _attempts, _loop
 from .._execution import in_workflow, running
 from ..errors import WrongState
 from . import _langgraph_chains, _langgraph_numbers, _langgraph_sends
-from ._agent_runs import AgentRun, ends_agent, proceed
+from ._agent_runs import AgentRun, proceed
 from ._approvals import Requests, enclosing_requests, record_answer
 from ._calls import is_in_agent_step, refuse, refuse_in_step
 from ._endings import endings
@@ -46,7 +46,6 @@ from ._langgraph_numbers import next_number, number_of_graph, numbering_of
 from ._langgraph_repeats import (
     RUNTIME,
     SCRATCHPAD,
-    check_retry,
     failed_tasks,
     interrupted_tasks,
     node_input,
@@ -55,6 +54,7 @@ from ._langgraph_repeats import (
     run_of,
     running_node,
 )
+from ._langgraph_retries import prepare_retry, run_attempts, should_retry_on, sleep
 from ._langgraph_saver import Saver, requests_of, withdraw
 from ._replay import stable_id
 
@@ -126,9 +126,9 @@ def _monotonic() -> float:
     return execution.time() if (execution := running()) else time.monotonic()
 
 
-_enter, _tick, _should_retry_on = AsyncPregelLoop.__aenter__, AsyncPregelLoop.tick, _retry._should_retry_on
+_enter, _tick = AsyncPregelLoop.__aenter__, AsyncPregelLoop.tick
 _invoke, _stream = RunnableSeq.ainvoke, RunnableSeq.astream
-_commit, _prepare_retry, _run_timed = PregelRunner.commit, _retry._reset_interrupt_counter, _retry._arun_with_timeout
+_commit, _run_timed = PregelRunner.commit, _retry._arun_with_timeout
 
 
 def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None) -> None:
@@ -264,16 +264,6 @@ def _tick_checked(self: AsyncPregelLoop) -> bool:
     return _tick(self)
 
 
-def _should_retry_checked(retry_policy: Any, exc: Exception) -> bool:
-    return not (in_workflow() and ends_agent(exc)) and _should_retry_on(retry_policy, exc)
-
-
-def _prepare_retry_checked(config: Any) -> Any:
-    if in_workflow():
-        check_retry(config)
-    return _prepare_retry(config)
-
-
 _prepare_handler = _algo.prepare_node_error_handler_task
 
 
@@ -374,8 +364,10 @@ def install() -> None:
     _langgraph_chains.install()
     _langgraph_numbers.install()
     _langgraph_sends.install()
-    vars(_retry).update(_should_retry_on=_should_retry_checked, time=_Overlay(time, monotonic=_monotonic))
-    vars(_retry).update(_reset_interrupt_counter=_prepare_retry_checked, _arun_with_timeout=_run_timed_noted)
+    vars(_retry).update(_should_retry_on=should_retry_on, time=_Overlay(time, monotonic=_monotonic))
+    vars(_retry).update(_reset_interrupt_counter=prepare_retry, _arun_with_timeout=_run_timed_noted)
+    vars(_retry).update(asyncio=_Overlay(asyncio, sleep=sleep))
+    vars(_runner).update(arun_with_retry=run_attempts)
     # Other stores do I/O, which is refused anyway.
     store = "a replay would find other values in this store; use it in a tool or a step"
     history = "every replay would append to this message history; keep the messages in a list or a Transcript"
