@@ -157,6 +157,14 @@ async def test_the_code_of_a_guide_runs(name: str, capsys: pytest.CaptureFixture
     assert "Done: refunded A1" in capsys.readouterr().out
 
 
+async def test_the_code_of_the_guide_to_interrupts_runs(capsys: pytest.CaptureFixture[str]) -> None:
+    text, names = (Path(__file__).parents[3] / "docs/python/interrupts.md").read_text(), {"__name__": __name__}
+    exec("\n".join(re.findall(r"```python\n(.*?)```", text, re.DOTALL)), names)
+    async with asyncio.timeout(60):
+        await names["main"]()
+    assert capsys.readouterr().out == "Ship to Elm Street 1?\nElm Street 2\n"
+
+
 @pytest.mark.parametrize("name", RECIPES)
 async def test_the_transcript_of_a_guide_gives_the_model_each_message_once(
     name: str, server: ModelServer, monkeypatch: pytest.MonkeyPatch
