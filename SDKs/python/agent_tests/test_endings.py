@@ -8,6 +8,7 @@ import uuid
 import agents
 import pytest
 from langchain.agents import create_agent
+from langgraph.func import entrypoint, task
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import RetryPolicy
 from pydantic import BaseModel, Field
@@ -17,8 +18,8 @@ import flotilla
 import test_openai_agents as runners
 from flotilla import langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer
-from shops import deploy, deployed, echo, events_of, reason_for_pause
-from test_langgraph import chat
+from shops import deploy, deployed, echo, events_of, reason_for_pause, result_of
+from test_langgraph import THREAD, chat
 from test_pydantic_ai import shop
 
 pytestmark = pytest.mark.flotilla
@@ -476,3 +477,47 @@ async def test_a_policy_may_be_the_fix_for_a_node_that_has_failed_the_run():
         await run.retry()
         await run.result()
     assert len(calls) == 4
+
+
+@pytest.mark.parametrize("is_task", [False, True])
+async def test_nodes_of_one_name_may_fail_in_another_order(is_task):
+    @langgraph.tool
+    async def charge(name: str) -> str:
+        """Fails once for a flaky name, and always for a bad one."""
+        calls.append(name)
+        if name == "bad" or calls.count(name) == 1:
+            raise ValueError if name == "bad" else ConnectionError
+        return "paid"
+
+    async def clerk(name):
+        await charge.ainvoke({"name": name if is_task else name["messages"][0].text})
+
+    @entrypoint()
+    async def program(name):
+        await task(retry_policy=RetryPolicy(initial_interval=0.01, jitter=False))(clerk)(name)
+
+    async def body(settings, wait):
+        for name in settings["names"]:
+            with contextlib.suppress(ValueError):
+                await (program.ainvoke(name) if is_task else retried_graph(clerk, 2).ainvoke({"messages": [name]}))
+        await wait()
+        return []
+
+    calls = []
+    async with deployed({"names": ["flaky", "bad"]}, {"names": ["bad", "flaky"]}, body) as run:
+        await run.result()
+    assert calls == ["flaky", "flaky", "bad"]
+
+
+async def test_nodes_that_fail_together_keep_their_errors():
+    async def fail(_):
+        raise ValueError
+
+    async def ask(_):
+        with contextlib.suppress(ValueError):
+            await graph.ainvoke({}, THREAD)
+        return [str(each.error) for each in (await graph.aget_state(THREAD)).tasks]
+
+    graph = StateGraph(dict).add_node("a", fail).add_node("b", fail).add_edge(START, "a").add_edge(START, "b")
+    graph = graph.compile(checkpointer=langgraph.checkpointer())
+    assert await result_of(ask) == ["ValueError()"] * 2

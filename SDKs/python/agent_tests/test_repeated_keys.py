@@ -154,3 +154,23 @@ async def test_a_graph_that_continues_after_an_error_keeps_the_key_of_the_models
     agent = create_agent(chat(), [charging(keys := [], failures=1)], checkpointer=checkpointer())
     await result_of(ask, "charge")
     assert keys == keys[:1] * 2
+
+
+@pytest.mark.parametrize("error", [ConnectionError, DeclinedError])
+async def test_the_retry_of_a_chain_does_not_take_the_key_of_a_call_before_that_chain(error, caplog):
+    @tool
+    async def lookup() -> dict:
+        """Fails once."""
+        if errors:
+            raise errors.pop()
+        return {}
+
+    async def monthly(_):
+        with contextlib.suppress(error):
+            await charge.ainvoke({})
+        await (lookup | charge).with_retry().ainvoke({})
+
+    charge, errors = charging(keys := [], error, 1), [ConnectionError()]
+    await result_of(graph_of(monthly))
+    assert len({*keys}) == 2
+    caplog.clear()

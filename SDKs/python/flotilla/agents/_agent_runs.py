@@ -380,11 +380,11 @@ def start_over(wrapper: object) -> None:
         run.attempt += 1
 
 
-def attempts_of_chains() -> list[int]:
-    """Returns those of the retries and fallbacks around the running code, from the outermost."""
-    run, attempts = _current.get(), list[int]()
+def attempts_of_chains() -> list[tuple[object, int]]:
+    """Returns the retries and fallbacks around the running code with their attempts, from the outermost."""
+    run, attempts = _current.get(), list[tuple[object, int]]()
     while run is not None:
-        attempts[:0] = [] if run.wrapper is None else [run.attempt]
+        attempts[:0] = [] if run.wrapper is None else [(run, run.attempt)]
         run = run._outer
     return attempts
 

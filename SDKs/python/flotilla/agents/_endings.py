@@ -126,11 +126,12 @@ class Endings:
         for name, point in points + ([(start.name, start.point)] if start and start.point else []):
             await self._check(name, point, _ending(problem), problem)
 
-    async def after_failure(self, node: str, problem: BaseException | None) -> None:
+    async def after_failure(self, node: str, input: object, problem: BaseException | None) -> None:
         """Follows a failed attempt of a graph's node. `problem` is None if another attempt follows."""
         # A strict run pauses for a bug, and the fixed node may fail and be retried.
         if problem is None or (is_own_failure(problem) and _failures.bug(problem) is None):
-            await self._check(node, f"{_OF_START}node:{node}", "failure" if problem else "retry", problem)
+            point = f"{_OF_START}node:{digest([node, _summary(input), enclosing_origin()])}"
+            await self._check(node, point, "retry" if problem is None else "failure", problem)
 
     async def _check(self, name: str, point: str, wanted: str, problem: BaseException | None = None) -> None:
         execution = required("an agent")

@@ -1,6 +1,7 @@
 """Hooks for the attempts of a node, whose retry policy a deploy may change."""
 
 import asyncio
+import contextlib
 import sys
 from contextvars import ContextVar
 from typing import Any
@@ -13,20 +14,38 @@ from ._endings import endings
 from ._langgraph_repeats import check_retry
 
 _run, _should_retry_on, _prepare = _retry.arun_with_retry, _retry._should_retry_on, _retry._reset_interrupt_counter
-_node_name = ContextVar("flotilla.node_name", default="")
+_task: ContextVar[Any] = ContextVar("flotilla.node_task", default=None)
 
 
-async def run_attempts(task: Any, *args: Any, **kwargs: Any) -> Any:
-    outer = _node_name.get()
-    _node_name.set(task.name)
-    try:
-        return await _run(task, *args, **kwargs)
-    except Exception as problem:
-        if (execution := running()) and not execution.is_over and not ends_agent(problem):
-            await endings().after_failure(task.name, problem)
-        raise
-    finally:
-        _node_name.set(outer)
+def run_attempts(task: Any, *args: Any, **kwargs: Any) -> Any:
+    """LangGraph awaits a single node itself, and gives parallel ones their own tasks."""
+
+    async def run() -> Any:
+        outer = _task.get()
+        _task.set(task)
+        try:
+            return await _run(task, *args, **kwargs)
+        except Exception as problem:
+            if (execution := running()) and not execution.is_over and not ends_agent(problem):
+                # The failure of a sibling cancels this task, which would hide its own error.
+                with contextlib.suppress(*([] if asyncio.current_task() is caller else [asyncio.CancelledError])):
+                    await _note_failure(problem)
+            raise
+        finally:
+            _task.set(outer)
+
+    if not in_workflow():
+        return _run(task, *args, **kwargs)
+    caller = asyncio.current_task()
+    return run()
+
+
+async def _note_failure(problem: Exception | None) -> None:
+    input = (task := _task.get()).input
+    match input:
+        case ((*positional,), dict(named)):
+            input = {str(place): each for place, each in enumerate(positional)} | named
+    await endings().after_failure(task.name, input, problem)
 
 
 def sleep(seconds: float) -> Any:
@@ -36,7 +55,7 @@ def sleep(seconds: float) -> Any:
 
 
 async def _back_off(seconds: float) -> None:
-    await endings().after_failure(_node_name.get(), None)
+    await _note_failure(None)
     await asyncio.sleep(seconds)
 
 

@@ -301,13 +301,9 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
 
 
 def _direct_call(identity: str, node: Any, context: object) -> DirectCall:
-    run, chains = run_of(node), attempts_of_chains()
-    # The first attempt of a chain repeats nothing.
-    while chains[-1:] == [1]:
-        chains.pop()
-    return DirectCall(
-        (identity, getattr(run, "task_id", None), id(context)), (getattr(run, "node_attempt", 1), *chains)
-    )
+    run = run_of(node)
+    attempts = (None, getattr(run, "node_attempt", 1)), *attempts_of_chains()
+    return DirectCall((identity, getattr(run, "task_id", None), id(context)), attempts)
 
 
 def _given(tool: BaseTool, input: Any) -> Any:

@@ -13,18 +13,20 @@ from ._decisions import decisions, starting_call
 from ._errors import CallFailed
 from ._replay import digest, local
 
+#: A call's node and the chains around it, each with the number of its attempt.
+_Attempts = tuple[tuple[object, int], ...]
+
 
 class DirectCall(NamedTuple):
     """A call that no model has made. An equal one repeats it only in a later attempt of a node or a chain."""
 
     identity: object
-    #: The attempt of its node, and those of the chains around it.
-    attempts: tuple[int, ...]
+    attempts: _Attempts
 
 
 class _Failure(NamedTuple):
     call: object
-    attempts: tuple[int, ...]
+    attempts: _Attempts
     time: float
     #: It is empty if the failure has not recorded it.
     key: str
@@ -41,6 +43,12 @@ def own_part() -> str:
     return attempt.key.decode().partition("/")[2] if attempt else ""
 
 
+def _is_retried(failed: _Attempts, own: _Attempts) -> bool:
+    """Whether a node or a chain around both calls has started over between them."""
+    differences = (pair for pair in zip(failed, own, strict=False) if pair[0] != pair[1])
+    return next((old[0] is new[0] and old[1] < new[1] for old, new in differences), False)
+
+
 class Repeats:
     """One step of a call."""
 
@@ -53,7 +61,9 @@ class Repeats:
         self._group = tool, arguments
         failures = self._failures.get(self._group, [])
         earlier = [
-            each for each in failures if each.call == self._call and (not direct or each.attempts < self._attempts)
+            each
+            for each in failures
+            if each.call == self._call and (not direct or _is_retried(each.attempts, self._attempts))
         ]
         # A chain repeats its latest call, and a node starts with its first.
         in_chain = [each for each in earlier if each.attempts[:1] == self._attempts[:1]]
