@@ -9,16 +9,17 @@ import subprocess
 import sys
 import zoneinfo
 from pathlib import Path
+from typing import Any, NamedTuple
 
 import pytest
 from langchain_core.messages import AIMessage
 from langgraph.checkpoint.serde import _msgpack
-from langgraph.types import Command
+from langgraph.types import Command, Send
 from pydantic import BaseModel
 
 import flotilla
 from flotilla.agents._langgraph_results import dump, load
-from shops import result_of
+from shops import refusal_of, result_of
 
 pytestmark = pytest.mark.flotilla
 
@@ -73,6 +74,15 @@ class Flight(BaseModel):
     at: datetime.datetime
 
 
+class Leg(NamedTuple):
+    seats: tuple[int, int]
+    at: datetime.datetime
+
+
+class Note(BaseModel):
+    data: Any
+
+
 @pytest.mark.parametrize(
     "value",
     [
@@ -83,11 +93,32 @@ class Flight(BaseModel):
         collections.OrderedDict(b=NOON, a=1),
         collections.defaultdict(list, a=[1]),
         collections.deque([NOON], 3),
+        ("assistant", "Handing over"),
+        [(), ("ann", (NOON, 7))],
+        {("ann", 7): (1,)},
+        {("ann", 7)},
+        frozenset({("ann", Cabin.FIRST)}),
+        {NOON},
+        Leg((1, 2), NOON),
+        Note(data=(Seat(Cabin.FIRST), Flight(at=NOON))),
+        AIMessage("hello", additional_kwargs={"parsed": Booking(seat=Seat(Cabin.FIRST))}),
     ],
 )
-def test_a_command_keeps_the_zones_classes_and_limits_of_standard_values(value):
-    recorded = json.loads(json.dumps(dump(Command(update={"value": value}))))
-    assert repr(load(recorded).update["value"]) == repr(value)
+@pytest.mark.parametrize(
+    "result", [lambda value: Command(update=(("value", value),)), lambda value: Command(goto=Send("b", value))]
+)
+def test_a_command_keeps_what_the_serializer_would_change(result, value):
+    back = load(json.loads(json.dumps(dump(command := result(value)))))
+    assert repr((back.update, back.goto)) == repr((command.update, command.goto))
+
+
+async def test_a_run_pauses_if_a_deploy_removes_a_class_inside_an_untyped_field(monkeypatch):
+    async def ask(_):
+        load(recorded)
+
+    recorded = dump(Note(data=Seat(Cabin.FIRST)))
+    monkeypatch.delattr(sys.modules[__name__], "Seat")
+    assert "Seat" in await refusal_of(ask)
 
 
 async def test_a_step_may_return_the_text_of_a_message():

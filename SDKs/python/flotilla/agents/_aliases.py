@@ -184,8 +184,8 @@ def copied(value: Any, memo: dict[int, Any]) -> Any:
 
 
 def first_difference(given: Any, restored: Any, path: str) -> str | None:
-    """Returns the path of a part that a round trip has changed. A tuple may become a list."""
-    if type(restored) is not type(given) and (type(given), type(restored)) != (tuple, list):
+    """Returns the path of a part that a round trip has changed."""
+    if type(restored) is not type(given):
         # LangChain hands out text in a subclass of `str`.
         return None if isinstance(given, str) and given == restored else path
     if (parts := parts_of(given)) and parts.keys() == (others := parts_of(restored) or {}).keys():
@@ -198,4 +198,4 @@ def first_difference(given: Any, restored: Any, path: str) -> str | None:
         and not has_zone(given)
         and not lost_behaviour(given, restored)
     )
-    return None if is_equal or (type(given) is tuple and not given and not restored) else path
+    return None if is_equal else path

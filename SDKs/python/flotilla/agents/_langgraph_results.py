@@ -90,10 +90,10 @@ def _message(message: ToolMessage) -> Any:
 def _serialized(result: object) -> dict[str, Any]:
     try:
         kind, data = _SERIALIZER.dumps_typed(result)
-        losses = losses_of(result)
+        losses = losses_of(result, back := _SERIALIZER.loads_typed((kind, data)))
     except TypeError as error:
         raise Unencodable(f"the result of a tool cannot be recorded: {error}") from None
-    if path := first_difference(result, back := repaired(_SERIALIZER.loads_typed((kind, data)), losses), "result"):
+    if path := first_difference(result, back := repaired(back, losses), "result"):
         raise Unencodable(
             f"LangGraph's serializer would change {path} of a tool that returns a {class_name(result)}; "
             "return plain JSON in its place"
@@ -129,7 +129,10 @@ def load(recorded: dict[str, Any]) -> Any:
         if recorded["format"] == "msgpack" and in_workflow():
             for name in sorted({*_misfits(data)}.difference(recorded.get("misfits", ()))):
                 refuse(f"the recorded result of a tool has a {name}, which this code lacks or rejects")
-        bare = repaired(_SERIALIZER.loads_typed((recorded["format"], data)), recorded.get("losses", {}))
+        try:
+            bare = repaired(_SERIALIZER.loads_typed((recorded["format"], data)), recorded.get("losses", {}))
+        except (TypeError, ValueError) as error:
+            refuse(f"the recorded result of a tool does not fit this code: {error}")
         bare = with_set_fields(bare, recorded)
     if "artifacts" not in recorded:
         return bare
