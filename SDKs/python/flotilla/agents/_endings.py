@@ -14,7 +14,7 @@ from decimal import Decimal
 from enum import Enum
 from uuid import UUID
 
-from .. import _failures
+from .. import _failures, _refusals
 from .._execution import required
 from ._agent_runs import AgentRun, current_agent, enclosing_origin, is_own_failure, owner
 from ._aliases import parts_of
@@ -128,8 +128,8 @@ class Endings:
 
     async def after_failure(self, node: str, input: object, problem: BaseException | None) -> None:
         """Follows a failed attempt of a graph's node. `problem` is None if another attempt follows."""
-        # A strict run pauses for a bug, and the fixed node may fail and be retried.
-        if problem is None or (is_own_failure(problem) and _failures.bug(problem) is None):
+        # A bug or refused I/O can pause the run, and the fixed node may fail and be retried.
+        if problem is None or (is_own_failure(problem) and not (_failures.bug(problem) or _refusals.behind(problem))):
             point = f"{_OF_START}node:{digest([node, _summary(input), enclosing_origin()])}"
             await self._check(node, point, "retry" if problem is None else "failure", problem)
 
