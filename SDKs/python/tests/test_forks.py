@@ -291,3 +291,23 @@ async def test_a_fork_of_a_busy_run_has_the_values_of_every_step_that_it_inherit
         is_forked.set()
         for fork in forks:
             assert [event.value async for event in fork.stream()] == list(range(60))
+
+
+async def test_a_fork_from_a_step_that_a_timeout_has_cancelled_starts_that_timeout_over():
+    @flotilla.step
+    async def ship() -> str:
+        if is_broken:
+            await asyncio.Event().wait()
+        return "shipped"
+
+    @flotilla.workflow
+    async def shipping() -> str:
+        async with asyncio.timeout(1):
+            return await ship()
+
+    is_broken = True
+    async with flotilla.Node([shipping], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(shipping)).result()
+        is_broken = False
+        assert await (await run.fork("ship")).result() == "shipped"

@@ -51,6 +51,22 @@ extension Run {
         return first
     }
 
+    /// Returns when the timeout that cancelled a step has expired. A fork from that step must not inherit the expiry.
+    /// - Returns: nil if another call has ended since, because a fork from that time would repeat it.
+    func expiry(thatCancelled step: StepKey, _ archive: ForkArchive?) -> Int64? {
+        func isCancelled(_ tried: StepAttempts) -> Bool { tried.failure.type == WorkflowFailure.cancelledStep.type }
+        guard let own = attempts[step], own.nextAt == nil, isCancelled(own) else { return nil }
+        var (expiry, latest) = (Int64.min, archive?.lastStepAt(before: own.failedAt) ?? .min)
+        timers.visit { key, timer in
+            guard let time = timer.firedAt, time <= own.failedAt else { return }
+            if Timer.isTimeout(timer.fingerprint, name: key.name) { expiry = max(expiry, time) }
+        }
+        func note(_ time: Int64) { if time < own.failedAt { latest = max(latest, time) } }
+        steps.visit { if RecordKey(.step, $0).isEffectOrSignal { note($1.recordedAt) } }
+        attempts.visit { if RecordKey(.step, $0).isEffect, !isCancelled($1) { note($1.failedAt) } }
+        return expiry > max(latest, own.startedAt) ? expiry : nil
+    }
+
     /// Gives the open timeouts their whole time again, as a retry does. Otherwise they would expire at once.
     mutating func restartTimeouts(of source: Run, _ context: ApplyContext) {
         for (key, timer) in timers.sorted()

@@ -98,6 +98,9 @@ extension ForkRun: ReplicatedOperation {
         }
         if context.featureLevel >= FeatureLevel.release4 { try state.checkFormerIDs(of: key, before: source.execution) }
         var moment = try source.moment(of: origin.step, sourceKey, archive)
+        if context.featureLevel >= FeatureLevel.release4 {
+            moment = source.expiry(thatCancelled: origin.step, archive) ?? moment
+        }
         // The archive lacks what later steps have written, so the fork runs them again.
         if readAt != 0, moment > readAt { moment = min(moment, source.firstStepAt(after: readAt)) }
         guard source.archives == nil || archive?.covers(source, before: moment) ?? false else {

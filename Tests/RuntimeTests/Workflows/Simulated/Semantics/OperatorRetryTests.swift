@@ -187,6 +187,30 @@ import Testing
         #expect(world.effects == ["ship failed", "ship"])
     }
 
+    @Test("a fork from a step that a timeout cancelled starts that timeout over", arguments: ["ship", "mail"])
+    func forkAfterTimeout(step: String) async throws {
+        let workflow = Semantics.workflow { context in
+            try await world.step("reserve", context)
+            let seconds = world.effects.contains("gave up") ? 0 : 9
+            do {
+                try await context.withTimeout(.seconds(1)) {
+                    async let mailed: Void = world.step("mail", context, seconds: seconds)
+                    try await world.step("ship", context, seconds: seconds)
+                    try await mailed
+                }
+            } catch {
+                try await world.step("gave up", context)
+                throw error
+            }
+        }
+        try await Semantics.play(workflow) { simulation in
+            #expect(try await simulation.status(after: 5) == .failed)
+            try await simulation.node(1).fork("run", from: step, id: "again")
+            #expect(try await simulation.status(of: "again") == .completed)
+        }
+        #expect(world.effects.sorted() == ["gave up", "mail", "reserve", "ship"])
+    }
+
     @Test(
         "a retry continues a failed child and the children that its failure closed",
         arguments: [ParentClosePolicy.terminate, .cancel])
