@@ -9,13 +9,13 @@ import subprocess
 import sys
 import zoneinfo
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import pytest
 from langchain_core.messages import AIMessage
 from langgraph.checkpoint.serde import _msgpack
 from langgraph.types import Command, Send
-from pydantic import BaseModel
+from pydantic import BaseModel, Field, PlainSerializer
 
 import flotilla
 from flotilla.agents._langgraph_results import dump, load
@@ -83,6 +83,10 @@ class Note(BaseModel):
     data: Any
 
 
+class Open(BaseModel, extra="allow"):
+    name: str
+
+
 @pytest.mark.parametrize(
     "value",
     [
@@ -99,6 +103,11 @@ class Note(BaseModel):
         {("ann", 7)},
         frozenset({("ann", Cabin.FIRST)}),
         {NOON},
+        {1: (1,), "1": [2]},
+        {NOON.date(): [NOON], Cabin.FIRST: 2},
+        collections.Counter([Cabin.FIRST]),
+        [(1, 2), (3, 4)],
+        Open(name="a", pair=(1, NOON), flight=Flight(at=NOON)),
         Leg((1, 2), NOON),
         Note(data=(Seat(Cabin.FIRST), Flight(at=NOON))),
         AIMessage("hello", additional_kwargs={"parsed": Booking(seat=Seat(Cabin.FIRST))}),
@@ -127,3 +136,42 @@ async def test_a_step_may_return_the_text_of_a_message():
         return AIMessage("short").text
 
     assert await result_of(lambda _: summary()) == "short"
+
+
+class Excluding(BaseModel):
+    password: Any = Field(None, exclude=True)
+
+
+class Masking(BaseModel):
+    password: Annotated[Any, PlainSerializer(lambda _: "***")]
+
+
+class Private(BaseModel):
+    _seen: int = 0
+
+
+class Rows(dict):
+    pass
+
+
+def seen():
+    (value := Private())._seen = 1
+    return value
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        *(kind(password=secret) for kind in (Excluding, Masking) for secret in ("hunter2", ("hunter2",), {"a": "b"})),
+        *(Note(data=[kind(password="hunter2")]) for kind in (Excluding, Masking)),
+        Note(data=seen()),
+        Send("b", Rows(a=(1,))),
+    ],
+)
+def test_what_a_model_hides_or_a_record_would_lose_is_refused(value):
+    with pytest.raises(flotilla.Unencodable):
+        dump(Command(update={"value": value}))
+
+
+def test_the_rows_of_a_query_need_no_marker_each():
+    assert len(json.dumps(dump([(number, "a") for number in range(1_000)])["losses"])) < 100

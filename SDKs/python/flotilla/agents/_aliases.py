@@ -34,6 +34,16 @@ def parts_of(value: Any) -> dict[Any, Any] | None:
     return {} if isinstance(value, set) else None
 
 
+def all_parts_of(value: Any) -> dict[Any, Any]:
+    """Also has those that `fill` cannot replace: of a named tuple, a deque and LangGraph's `Send`, and extra fields."""
+    if isinstance(value, tuple | collections.deque):
+        return dict(enumerate(value))
+    if type(value).__name__ == "Send" and type(value).__module__.startswith("langgraph."):
+        return attributes_of(value)
+    extra = value.model_extra if isinstance(value, BaseModel) else None
+    return {} if isinstance(value, type) else (parts_of(value) or {}) | (extra or {})
+
+
 @functools.lru_cache(maxsize=1024)
 def _slots_of(kind: type) -> list[str]:
     members = [each for base in kind.__mro__ if "__slots__" in vars(base) for each in vars(base).items()]
@@ -188,7 +198,7 @@ def first_difference(given: Any, restored: Any, path: str) -> str | None:
     if type(restored) is not type(given):
         # LangChain hands out text in a subclass of `str`.
         return None if isinstance(given, str) and given == restored else path
-    if (parts := parts_of(given)) and parts.keys() == (others := parts_of(restored) or {}).keys():
+    if (parts := all_parts_of(given)) and parts.keys() == (others := all_parts_of(restored)).keys():
         found = (first_difference(item, others[key], f"{path}.{key}") for key, item in parts.items())
         return next(filter(None, found), None)
     # NaN and arrays do not compare as equal.

@@ -1,26 +1,22 @@
 """Records which fields of pydantic's models were set. `exclude_unset` depends on that, and `==` overlooks it."""
 
-import collections
 from collections.abc import Iterator
 from typing import Any, TypeVar
 
 from pydantic import BaseModel
 
 from .._equal_values import SCALARS
-from ._aliases import parts_of
+from ._aliases import all_parts_of
 
 T = TypeVar("T")
 
 
 def _models(value: Any, path: str = "", ancestors: tuple[int, ...] = ()) -> Iterator[tuple[str, BaseModel]]:
-    if type(value) in SCALARS or id(value) in ancestors or isinstance(value, type):
+    if type(value) in SCALARS or id(value) in ancestors:
         return
-    parts = dict(enumerate(value)) if isinstance(value, tuple | collections.deque) else parts_of(value) or {}
     if isinstance(value, BaseModel):
         yield path, value
-    elif type(value).__name__ == "Send" and type(value).__module__.startswith("langgraph."):
-        parts = {"arg": value.arg}
-    for key, item in parts.items():
+    for key, item in all_parts_of(value).items():
         yield from _models(item, f"{path}/{key}", (*ancestors, id(value)))
 
 
