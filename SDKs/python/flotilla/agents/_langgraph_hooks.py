@@ -41,7 +41,7 @@ from ._endings import endings
 from ._langgraph_answers import answers_of
 from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids, thread_of
-from ._langgraph_nodes import check_end, has_idle_timeout, note_start
+from ._langgraph_nodes import check_end, note_start
 from ._langgraph_numbers import next_number, number_of_graph, numbering_of
 from ._langgraph_repeats import (
     RUNTIME,
@@ -54,7 +54,7 @@ from ._langgraph_repeats import (
     run_of,
     running_node,
 )
-from ._langgraph_retries import prepare_retry, run_attempts, should_retry_on, sleep
+from ._langgraph_retries import prepare_retry, run_attempts, run_timed, should_retry_on, sleep
 from ._langgraph_saver import Saver, requests_of, withdraw
 from ._replay import stable_id
 
@@ -128,7 +128,7 @@ def _monotonic() -> float:
 
 _enter, _tick = AsyncPregelLoop.__aenter__, AsyncPregelLoop.tick
 _invoke, _stream = RunnableSeq.ainvoke, RunnableSeq.astream
-_commit, _run_timed = PregelRunner.commit, _retry._arun_with_timeout
+_commit = PregelRunner.commit
 
 
 def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None) -> None:
@@ -224,15 +224,6 @@ async def _stream_node(self: RunnableSeq, input: Any, config: Any = None, **kwar
         async with contextlib.aclosing(inner):
             async for part in inner:
                 yield part
-
-
-async def _run_timed_noted(task: Any, config: Any, timeout: Any, *args: Any, **kwargs: Any) -> Any:
-    outer = has_idle_timeout.get()
-    has_idle_timeout.set(outer or (in_workflow() and timeout.idle_timeout_secs is not None))
-    try:
-        return await _run_timed(task, config, timeout, *args, **kwargs)
-    finally:
-        has_idle_timeout.set(outer)
 
 
 _defaults = Pregel._defaults
@@ -365,7 +356,7 @@ def install() -> None:
     _langgraph_numbers.install()
     _langgraph_sends.install()
     vars(_retry).update(_should_retry_on=should_retry_on, time=_Overlay(time, monotonic=_monotonic))
-    vars(_retry).update(_reset_interrupt_counter=prepare_retry, _arun_with_timeout=_run_timed_noted)
+    vars(_retry).update(_reset_interrupt_counter=prepare_retry, _arun_with_timeout=run_timed)
     vars(_retry).update(asyncio=_Overlay(asyncio, sleep=sleep))
     vars(_runner).update(arun_with_retry=run_attempts)
     # Other stores do I/O, which is refused anyway.

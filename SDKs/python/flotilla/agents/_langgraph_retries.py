@@ -1,19 +1,23 @@
-"""Hooks for the attempts of a node, whose retry policy a deploy may change."""
+"""Hooks for the attempts of a node: their timeout, and their retry policy, which a deploy may change."""
 
 import asyncio
 import contextlib
+import dataclasses
 import sys
 from contextvars import ContextVar
 from typing import Any
 
+from langgraph.errors import NodeTimeoutError
 from langgraph.pregel import _retry
 
 from .._execution import in_workflow, running
 from ._agent_runs import ends_agent
 from ._endings import endings
+from ._langgraph_nodes import has_idle_timeout
 from ._langgraph_repeats import check_retry
 
 _run, _should_retry_on, _prepare = _retry.arun_with_retry, _retry._should_retry_on, _retry._reset_interrupt_counter
+_run_timed = _retry._arun_with_timeout
 _task: ContextVar[Any] = ContextVar("flotilla.node_task", default=None)
 
 
@@ -49,7 +53,7 @@ async def _note_failure(problem: Exception | None) -> None:
 
 
 def sleep(seconds: float) -> Any:
-    """The module also sleeps for a node's timeouts."""
+    """The module also sleeps for a node's idle timeout."""
     is_backoff = in_workflow() and sys._getframe(1).f_code is _run.__code__
     return _back_off(seconds) if is_backoff else asyncio.sleep(seconds)
 
@@ -57,6 +61,24 @@ def sleep(seconds: float) -> Any:
 async def _back_off(seconds: float) -> None:
     await _note_failure(None)
     await asyncio.sleep(seconds)
+
+
+async def run_timed(task: Any, config: Any, timeout: Any, *args: Any, **kwargs: Any) -> Any:
+    """LangGraph races a node against a sleep. Only a real timeout starts over in an operator's retry or a fork."""
+    if not in_workflow():
+        return await _run_timed(task, config, timeout, *args, **kwargs)
+    outer, seconds, idle = has_idle_timeout.get(), timeout.run_timeout_secs, timeout.idle_timeout_secs
+    has_idle_timeout.set(outer or idle is not None)
+    try:
+        async with asyncio.timeout(seconds) as limit:
+            return await _run_timed(task, config, dataclasses.replace(timeout, run_timeout_secs=None), *args, **kwargs)
+    except TimeoutError as expiry:
+        if not limit.expired():
+            raise
+        task.writes.clear()
+        raise NodeTimeoutError(task.name, seconds, kind="run", idle_timeout=idle, run_timeout=seconds) from expiry
+    finally:
+        has_idle_timeout.set(outer)
 
 
 def should_retry_on(retry_policy: Any, exc: Exception) -> bool:

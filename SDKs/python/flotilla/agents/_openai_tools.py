@@ -106,7 +106,7 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             return await _invoke_function_tool_with_metadata(
                 function_tool=running, context=context, arguments=arguments
             )
-    except _TimedOut:
+    except ToolTimeoutError:
         return await _timeout_result(function_tool, context)
     finally:
         is_guarded.set(outer)
@@ -120,8 +120,8 @@ def forget_interruptions() -> None:
         drop_agent_tool_run_result(context.tool_call, scope_id=get_agent_tool_state_scope(context))
 
 
-class _TimedOut(Exception):
-    """Carries the recorded timeout of a step out of the tool's error handler."""
+class ToolTimeoutError(Exception):
+    """Carries the timeout of a step past the tool's error handler, which gets a delegate's error of the SDK."""
 
 
 async def _timeout_result(timed: Any, context: ToolContext[Any]) -> _FunctionToolInvocationResult:
@@ -240,7 +240,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             return await self._call(ctx, input)
         except Exception as error:
             # The model would continue after a cancellation, and would repeat a call whose outcome is unknown.
-            is_fatal = ends_agent(error) or isinstance(error, WorkflowCodeError | _TimedOut)
+            is_fatal = ends_agent(error) or isinstance(error, WorkflowCodeError | ToolTimeoutError)
             if is_fatal or not isinstance(invoker, _FailureHandlingFunctionToolInvoker):
                 raise
             text = await maybe_invoke_function_tool_failure_error_function(
@@ -276,9 +276,9 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             except Exception:
                 if not timer.expired():
                     raise
-                outcome = {"output": "ToolTimeoutError", "hasTimedOut": True}
-                if not self._options.at_most_once:
-                    await await_threads()
+                await await_threads()
+                # Only a failed step is redone by an operator's retry.
+                raise ToolTimeoutError from None
             for name in (name for name, item in _members_of(ctx.agent).items() if members.get(name) != item):
                 warn(
                     f"{name} of an agent has changed while its tool '{call.name}' ran, and a restart undoes that; "
@@ -290,14 +290,12 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             call,
             invoke,
             self._options,
-            lambda each: (each["output"], "hasTimedOut" in each),
+            lambda each: (each["output"], False),
             ctx.context,
             closure=self._closure,
             is_blocking=is_blocking,
             usage=usage,
         )
-        if "hasTimedOut" in outcome:
-            raise _TimedOut
         try:
             return with_set_fields(self._load(outcome), outcome)
         except Exception as error:
