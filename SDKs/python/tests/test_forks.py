@@ -311,3 +311,50 @@ async def test_a_fork_from_a_step_that_a_timeout_has_cancelled_starts_that_timeo
             await (run := await node.start(shipping)).result()
         is_broken = False
         assert await (await run.fork("ship")).result() == "shipped"
+
+
+@pytest.mark.parametrize("order", [1, -1])
+async def test_such_a_fork_does_not_repeat_an_at_most_once_step_that_the_timeout_has_interrupted(order):
+    @flotilla.step(at_most_once=True)
+    async def charge() -> None:
+        charges.append("charge")
+        await asyncio.Event().wait()
+
+    @flotilla.step
+    async def ship() -> None:
+        await asyncio.Event().wait()
+
+    @flotilla.workflow
+    async def shipping() -> None:
+        async with asyncio.timeout(1):
+            await asyncio.gather(*(each() for each in [charge, ship][::order]))
+
+    charges = []
+    async with flotilla.Node([shipping], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(shipping)).result()
+        with pytest.raises(flotilla.RunFailed):
+            await (await run.fork("ship")).result()
+    assert charges == ["charge"]
+
+
+async def test_a_fork_from_a_cancelled_step_keeps_what_has_followed_another_timeout():
+    @flotilla.step
+    async def ship() -> None:
+        await asyncio.Event().wait()
+
+    @flotilla.workflow
+    async def shipping() -> int:
+        task = asyncio.create_task(ship())
+        await asyncio.wait([task], timeout=1)
+        deposit = await flotilla.Signal("deposit", int).receive()
+        task.cancel()
+        await asyncio.wait([task])
+        return deposit
+
+    async with flotilla.testing.Simulation([shipping]) as sim:
+        run = await sim.start(shipping)
+        await sim.advance(2)
+        await run.signal("deposit", 100)
+        await run.result()
+        assert await (await run.fork("ship")).result(timeout=10) == 100

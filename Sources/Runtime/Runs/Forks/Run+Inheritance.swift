@@ -52,19 +52,28 @@ extension Run {
     }
 
     /// Returns when the timeout that cancelled a step has expired. A fork from that step must not inherit the expiry.
-    /// - Returns: nil if another call has ended since, because a fork from that time would repeat it.
+    /// - Returns: nil if something else has happened since, which a fork from that time would lose or repeat.
     func expiry(thatCancelled step: StepKey, _ archive: ForkArchive?) -> Int64? {
-        func isCancelled(_ tried: StepAttempts) -> Bool { tried.failure.type == WorkflowFailure.cancelledStep.type }
-        guard let own = attempts[step], own.nextAt == nil, isCancelled(own) else { return nil }
-        var (expiry, latest) = (Int64.min, archive?.lastStepAt(before: own.failedAt) ?? .min)
+        guard let own = attempts[step], own.nextAt == nil, own.failure.type == WorkflowFailure.cancelledStep.type
+        else { return nil }
+        var (expiry, latest) = (Int64.min, max(own.startedAt, archive?.lastStepAt(before: own.failedAt) ?? .min))
+        func note(_ time: Int64?) { if let time, time < own.failedAt { latest = max(latest, time) } }
         timers.visit { key, timer in
-            guard let time = timer.firedAt, time <= own.failedAt else { return }
-            if Timer.isTimeout(timer.fingerprint, name: key.name) { expiry = max(expiry, time) }
+            guard Timer.isTimeout(timer.fingerprint, name: key.name) else { return note(timer.firedAt) }
+            if let time = timer.firedAt, time <= own.failedAt { expiry = max(expiry, time) }
         }
-        func note(_ time: Int64) { if time < own.failedAt { latest = max(latest, time) } }
         steps.visit { if RecordKey(.step, $0).isEffectOrSignal { note($1.recordedAt) } }
-        attempts.visit { if RecordKey(.step, $0).isEffect, !isCancelled($1) { note($1.failedAt) } }
-        return expiry > max(latest, own.startedAt) ? expiry : nil
+        attempts.visit { key, other in
+            guard key != step, RecordKey(.step, key).isEffect, other.failure != .cancelledStep else { return }
+            // An at-most-once step beside it must not run again, even if its interruption was recorded later.
+            let wasInterrupted = other.failure.type == own.failure.type && other.startedAt < own.failedAt
+            note(wasInterrupted ? min(other.failedAt, own.failedAt - 1) : other.failedAt)
+        }
+        messages?.messages.visit { _, message in
+            note(message.takenAt)
+            note(message.reply?.recordedAt)
+        }
+        return expiry > latest ? expiry : nil
     }
 
     /// Gives the open timeouts their whole time again, as a retry does. Otherwise they would expire at once.
