@@ -56,7 +56,9 @@ extension Run {
     func expiry(thatCancelled step: StepKey, _ archive: ForkArchive?) -> Int64? {
         guard let own = attempts[step], own.nextAt == nil, own.failure.type == WorkflowFailure.cancelledStep.type
         else { return nil }
-        var (expiry, latest) = (Int64.min, max(own.startedAt, archive?.lastStepAt(before: own.failedAt) ?? .min))
+        // The record of a running step's start comes about a second late.
+        func start(_ tried: StepAttempts) -> Int64 { min(tried.startedAt, tried.failedAt &- tried.effort.duration) }
+        var (expiry, latest) = (Int64.min, max(start(own), archive?.lastStepAt(before: own.failedAt) ?? .min))
         func note(_ time: Int64?) { if let time, time < own.failedAt { latest = max(latest, time) } }
         timers.visit { key, timer in
             guard Timer.isTimeout(timer.fingerprint, name: key.name) else { return note(timer.firedAt) }
@@ -66,8 +68,8 @@ extension Run {
         attempts.visit { key, other in
             guard key != step, RecordKey(.step, key).isEffect, other.failure != .cancelledStep else { return }
             // An at-most-once step beside it must not run again, even if its interruption was recorded later.
-            let wasInterrupted = other.failure.type == own.failure.type && other.startedAt < own.failedAt
-            note(wasInterrupted ? min(other.failedAt, own.failedAt - 1) : other.failedAt)
+            let wasInterrupted = other.failure.type == own.failure.type && start(other) < own.failedAt
+            note(wasInterrupted ? min(other.failedAt, own.failedAt &- 1) : other.failedAt)
         }
         messages?.messages.visit { _, message in
             note(message.takenAt)
