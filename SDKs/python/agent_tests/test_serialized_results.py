@@ -83,6 +83,16 @@ class Note(BaseModel):
     data: Any
 
 
+class Size(enum.StrEnum):
+    SMALL = "s"
+
+
+class Filed(BaseModel):
+    path: Path
+    data: Any
+    cache: None = Field(None, exclude=True)
+
+
 class Open(BaseModel, extra="allow"):
     name: str
 
@@ -106,6 +116,9 @@ class Open(BaseModel, extra="allow"):
         {1: (1,), "1": [2]},
         {NOON.date(): [NOON], Cabin.FIRST: 2},
         collections.Counter([Cabin.FIRST]),
+        {Size.SMALL: (1,)},
+        {Size.SMALL: 1},
+        Filed(path=Path("a"), data=Filed(path=Path("b"), data=None)),
         [(1, 2), (3, 4)],
         Open(name="a", pair=(1, NOON), flight=Flight(at=NOON)),
         Leg((1, 2), NOON),
@@ -165,6 +178,7 @@ def seen():
         *(kind(password=secret) for kind in (Excluding, Masking) for secret in ("hunter2", ("hunter2",), {"a": "b"})),
         *(Note(data=[kind(password="hunter2")]) for kind in (Excluding, Masking)),
         Note(data=seen()),
+        {NOON: 1},
         Send("b", Rows(a=(1,))),
     ],
 )

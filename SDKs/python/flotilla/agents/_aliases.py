@@ -198,8 +198,8 @@ def first_difference(given: Any, restored: Any, path: str) -> str | None:
     if type(restored) is not type(given):
         # LangChain hands out text in a subclass of `str`.
         return None if isinstance(given, str) and given == restored else path
-    if (parts := all_parts_of(given)) and parts.keys() == (others := all_parts_of(restored)).keys():
-        found = (first_difference(item, others[key], f"{path}.{key}") for key, item in parts.items())
+    if (parts := all_parts_of(given)) and {*map(repr, parts)} == {*map(repr, others := all_parts_of(restored))}:
+        found = (first_difference(item, others.get(key), f"{path}.{key}") for key, item in parts.items())
         return next(filter(None, found), None)
     # NaN and arrays do not compare as equal.
     is_equal = repr(given) == repr(restored) or (

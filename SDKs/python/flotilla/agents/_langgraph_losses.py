@@ -3,12 +3,12 @@
 import collections
 import contextlib
 import copy
-import functools
 from datetime import datetime
+from enum import Enum
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from pydantic import BaseModel
+from pydantic import BaseModel, RootModel, TypeAdapter
 
 from .._equal_values import SCALARS
 from .._guard import allow_io
@@ -16,18 +16,16 @@ from ..errors import Unencodable
 from ._aliases import all_parts_of, fill, first_difference
 from ._untyped import from_classes, with_classes
 
+_ANY = TypeAdapter[Any](Any)
 _MAPPINGS = (collections.Counter, collections.OrderedDict, collections.defaultdict)
 
 
-def losses_of(value: Any, back: Any, is_hidden: bool = False) -> dict[str, Any]:
-    """Returns JSON for `repaired`, which is empty for most values. `back` is the deserialized value.
-
-    `is_hidden` says that a model around the value may have masked it, so that its data must not be recorded.
-    """
+def losses_of(value: Any, back: Any) -> dict[str, Any]:
+    """Returns JSON for `repaired`, which is empty for most values. `back` is the deserialized value."""
     if isinstance(value, datetime) and isinstance(value.tzinfo, ZoneInfo) and value.tzinfo.key:
         return {"zone": value.tzinfo.key}
     losses: dict[str, Any] = {}
-    if isinstance(value, dict) and isinstance(back, dict) and value.keys() != back.keys():
+    if isinstance(value, dict) and isinstance(back, dict) and _kinds_of_keys(value) != _kinds_of_keys(back):
         # The serializer writes a date, a UUID or an enum in a key as a plain value.
         back = None
     elif type(value) is tuple and type(back) is list:
@@ -38,47 +36,52 @@ def losses_of(value: Any, back: Any, is_hidden: bool = False) -> dict[str, Any]:
         (empty := copy.copy(value)).clear()
         losses["empty"] = with_classes(empty)
     if all_parts_of(value) and (losses or type(value) is type(back)):
-        return losses | _losses_of_parts(value, back, is_hidden or _hides(value))
-    if not losses and not is_hidden and first_difference(value, back, "value") and not _has_hidden_part(value):
+        return losses | _losses_of_parts(value, back)
+    if not losses and first_difference(value, back, "value") and not _has_hidden_part(value):
         # The caller names the part that still differs.
         with contextlib.suppress(Unencodable, TypeError, ValueError):
             return _whole(value)
     return losses
 
 
-def _losses_of_parts(value: Any, back: Any, is_hidden: bool) -> dict[str, Any]:
+def _kinds_of_keys(mapping: dict[Any, Any]) -> list[type]:
+    # LangChain hands out text in a subclass of `str`.
+    return [str if isinstance(key, str) and not isinstance(key, Enum) else type(key) for key in mapping]
+
+
+def _losses_of_parts(value: Any, back: Any) -> dict[str, Any]:
     parts, others = all_parts_of(value), all_parts_of(back)
     inner = {
         repr(key): lost
         for key, item in parts.items()
-        if type(item) not in SCALARS and (lost := losses_of(item, others.get(key), is_hidden))
+        if type(item) not in SCALARS and (lost := losses_of(item, others.get(key)))
     }
+    for name in _hidden_fields(value) if inner else ():
+        inner.pop(repr(name), None)
     if isinstance(value, list) and [*inner.values()] == [first := inner.get("0")] * len(parts):
         return {"each": first}
     return {"parts": inner} if inner else {}
 
 
-def _hides(value: object) -> bool:
-    """Whether a value is a model that excludes a field, or has a serializer of its own."""
-    kind: Any = type(value)
-    return isinstance(value, BaseModel) and _is_selective(kind)
-
-
-@functools.lru_cache(maxsize=1024)
-def _is_selective(kind: Any) -> bool:
-    schema = repr(kind.__pydantic_core_schema__)
-    return "'serialization_exclude': True" in schema or "'serialization': {'type': 'function" in schema
+def _hidden_fields(value: object) -> list[str]:
+    """Returns those that a model excludes or masks. They may hold secrets, so they must not be recorded."""
+    if not isinstance(value, BaseModel):
+        return []
+    shown = value.model_dump(warnings=False)
+    shown = {"root": shown} if isinstance(value, RootModel) else shown if isinstance(shown, dict) else {}
+    held = ((name, item) for name, item in all_parts_of(value).items() if item is not None)
+    return [name for name, item in held if repr(shown.get(name)) != repr(_ANY.dump_python(item, warnings=False))]
 
 
 def _has_hidden_part(value: Any) -> bool:
     parts = value if isinstance(value, set | frozenset) else all_parts_of(value).values()
-    return _hides(value) or any(map(_has_hidden_part, parts))
+    return bool(_hidden_fields(value)) or any(map(_has_hidden_part, parts))
 
 
 def _whole(value: Any) -> dict[str, Any]:
     is_set = type(value) in (set, frozenset)
     plain = with_classes(own := [*value] if is_set else value)
-    losses = {"whole": plain} | _losses_of_parts(own, from_classes(plain), is_hidden=False)
+    losses = {"whole": plain} | _losses_of_parts(own, from_classes(plain))
     losses |= {"frozen": type(value) is frozenset} if is_set else {}
     # Only `==` sees a model's private attributes.
     return losses if (repaired(None, losses) == value) is True else {}
