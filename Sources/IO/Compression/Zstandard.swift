@@ -27,7 +27,7 @@ public enum Zstandard {
         // Unknown and broken sizes are the two largest numbers.
         guard stated <= UInt64(sizeLimit) else { return nil }
         var size = 0
-        let plain = [UInt8](unsafeUninitializedCapacity: Int(stated)) { buffer, count in
+        let plain = [UInt8](unsafeUninitializedCapacity: max(1, Int(stated))) { buffer, count in
             size = bytes.withUnsafeBytes {
                 ZSTD_decompress(buffer.baseAddress, buffer.count, $0.baseAddress, $0.count)
             }

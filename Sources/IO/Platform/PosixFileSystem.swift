@@ -160,6 +160,8 @@ private final class PosixFile: File {
     }
 
     func read(at offset: UInt64, count: Int) throws(FileError) -> [UInt8] {
+        // Without capacity, the initializer would write the count of the empty array that all threads share.
+        guard count > 0 else { return [] }
         var failed: Int32 = 0
         let bytes = [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
             while filled < count {
