@@ -1,16 +1,20 @@
 """The IDs that LangGraph draws in a workflow, and the state that it keeps beside a graph."""
 
 import asyncio
+import datetime
 import functools
+import json
 
 import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import SummarizationMiddleware
+from langchain.agents.structured_output import ToolStrategy
 from langchain_core.callbacks import UsageMetadataCallbackHandler, get_usage_metadata_callback
 from langchain_core.messages import HumanMessage, SystemMessage
 from langgraph.config import get_stream_writer
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import Command
+from pydantic import BaseModel
 
 import flotilla
 from flotilla.langgraph import checkpointer, tool
@@ -128,3 +132,27 @@ async def test_a_summary_that_a_deploy_adds_does_not_take_the_agents_answer():
         agents.append(create_agent(chat(), middleware=[summary]))
         await run.resume()
         assert "was recorded for 'model'" in await reason_for_pause(run)
+
+
+async def test_a_checkpoint_keeps_its_time_in_a_replay():
+    async def ask(_):
+        await graph.ainvoke({}, THREAD)
+        return (await graph.aget_state(THREAD)).created_at
+
+    graph = graph_of(lambda _: {}, checkpointer())
+    assert datetime.datetime.fromisoformat(await result_of(ask)).tzinfo == datetime.UTC
+
+
+class Labels(BaseModel):
+    tags: set[str]
+
+
+async def test_the_message_of_a_structured_output_has_its_sets_in_the_same_order_in_each_process(server):
+    async def ask(script):
+        return (await agent.ainvoke({"messages": [("user", script)]}))["messages"][-1].text
+
+    call = {"index": 0, "id": "c", "type": "function"}
+    call["function"] = {"name": "Labels", "arguments": json.dumps({"tags": [*"hgfedcba"]})}
+    server.replies = [({"tool_calls": [call]}, "tool_calls")]
+    agent = create_agent(chat(), response_format=ToolStrategy(Labels))
+    assert (await result_of(ask)).endswith("tags={'a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'}")

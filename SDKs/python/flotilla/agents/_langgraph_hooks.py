@@ -16,6 +16,7 @@ import traceback
 import uuid
 from collections.abc import AsyncIterator, Iterator
 from contextvars import ContextVar
+from datetime import datetime
 from typing import Any
 
 from langchain_core.callbacks import BaseCallbackHandler
@@ -24,7 +25,7 @@ from langchain_core.runnables.config import ensure_config, var_child_runnable_co
 from langchain_core.tracers.context import _configure_hooks, register_configure_hook
 from langgraph._internal._runnable import RunnableSeq
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
-from langgraph.pregel import Pregel, _algo, _retry, _runner
+from langgraph.pregel import Pregel, _algo, _checkpoint, _retry, _runner
 from langgraph.pregel._loop import AsyncPregelLoop, PregelLoop
 from langgraph.pregel._runner import PregelRunner
 from langgraph.store.memory import InMemoryStore
@@ -124,6 +125,10 @@ def _jitter(low: float, high: float) -> float:
 
 def _monotonic() -> float:
     return execution.time() if (execution := running()) else time.monotonic()
+
+
+def _now(zone: Any) -> datetime:
+    return datetime.fromtimestamp(execution.time(), zone) if (execution := running()) else datetime.now(zone)
 
 
 _enter, _tick = AsyncPregelLoop.__aenter__, AsyncPregelLoop.tick
@@ -358,6 +363,7 @@ def install() -> None:
     vars(_retry).update(_should_retry_on=should_retry_on, time=_Overlay(time, monotonic=_monotonic))
     vars(_retry).update(_reset_interrupt_counter=prepare_retry, _arun_with_timeout=run_timed)
     vars(_retry).update(asyncio=_Overlay(asyncio, sleep=sleep))
+    vars(_checkpoint).update(datetime=_Overlay(datetime, now=_now))
     vars(_runner).update(arun_with_retry=run_attempts)
     # Other stores do I/O, which is refused anyway.
     store = "a replay would find other values in this store; use it in a tool or a step"

@@ -19,6 +19,7 @@ from .._converters import converter
 from .._execution import in_workflow
 from ..errors import Unencodable
 from ._events import emit_text
+from ._langgraph_messages import replaced
 from ._langgraph_nodes import once
 from ._langgraph_streams import is_hidden, node_answers
 from ._outputs import defaults_of, parsed, restored
@@ -61,6 +62,13 @@ def _stream_parser(method: Any) -> Any:
     return atransform
 
 
+class _SortedSet(set[object]):
+    """Has the same text in each process."""
+
+    def __repr__(self) -> str:
+        return "{" + ", ".join(sorted(map(repr, self))) + "}" if self else "set()"
+
+
 def _model_node(function: Any) -> Any:
     @functools.wraps(function)
     async def node(*args: Any, **kwargs: Any) -> Any:
@@ -80,7 +88,8 @@ def _model_node(function: Any) -> Any:
             # The next request holds this message.
             for each in update["messages"]:
                 if each.content == f"Returning structured response: {before}":
-                    each.content = f"Returning structured response: {value}"
+                    stable = replaced(value, lambda part: type(part) is set, _SortedSet, skips=())
+                    each.content = f"Returning structured response: {stable}"
         return commands
 
     return node
