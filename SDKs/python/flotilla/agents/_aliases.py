@@ -5,12 +5,15 @@ import copy
 import dataclasses
 import functools
 import inspect
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, MutableMapping, MutableSet
 from datetime import date
 from typing import Any
 
 from pydantic import BaseModel
 
+from .. import _converters
+from .._codec import has_same_json
+from .._differences import walk
 from .._encoding import encode
 from .._equal_values import has_zone, lost_behaviour
 from ..errors import Unencodable
@@ -18,14 +21,17 @@ from ..errors import Unencodable
 #: Begins the label of a new object.
 _NEW = "\n"
 _IMMUTABLE = str | int | float | bytes | date | None
+#: The mutable sequences.
+LISTS = (list, collections.deque)
 _SCALARS = frozenset({str, int, float, bool, type(None)})
+_PLAIN = _SCALARS | {list, dict, set, tuple}
 
 
 def parts_of(value: Any) -> dict[Any, Any] | None:
     """Returns the members of a container, or None for another value."""
     if isinstance(value, dict):
         return dict(value)
-    if isinstance(value, list) or type(value) is tuple:
+    if isinstance(value, LISTS) or type(value) is tuple or (isinstance(value, tuple) and hasattr(value, "_fields")):
         return dict(enumerate(value))
     if isinstance(value, BaseModel):
         return dict(vars(value))
@@ -35,9 +41,7 @@ def parts_of(value: Any) -> dict[Any, Any] | None:
 
 
 def all_parts_of(value: Any) -> dict[Any, Any]:
-    """Also has those that `fill` cannot replace: of a named tuple, a deque and LangGraph's `Send`, and extra fields."""
-    if isinstance(value, tuple | collections.deque):
-        return dict(enumerate(value))
+    """Also has those that `fill` cannot replace: of LangGraph's `Send`, and a model's extra fields."""
     if type(value).__name__ == "Send" and type(value).__module__.startswith("langgraph."):
         return attributes_of(value)
     extra = value.model_extra if isinstance(value, BaseModel) else None
@@ -61,7 +65,7 @@ def attributes_of(value: object) -> dict[str, Any]:
 
 
 def _unrecorded(container: object) -> dict[str, Any]:
-    if type(container) in (list, dict, set, tuple):
+    if type(container) in (list, dict, set, tuple, collections.deque):
         return {}
     recorded = getattr(container, "__dataclass_fields__", ())
     if isinstance(container, BaseModel):
@@ -103,7 +107,7 @@ class Aliases:
         return {
             id(each): other.at(path)
             for path, each in self._objects.items()
-            if type(each) is not tuple and other.at(path) is not None
+            if not isinstance(each, tuple) and other.at(path) is not None
         }
 
     def holds(self, path: str, value: object) -> bool:
@@ -124,11 +128,10 @@ class Aliases:
 
     def new_attributes(self, name: str, value: object) -> dict[str, object]:
         """Returns the attributes that JSON lacks of the dataclasses that a call has put into a member."""
-        known, found = self.identities(), [*_walk(value, name)]
-        found += _walk([*value], name) if isinstance(value, collections.deque) else ()
+        known = self.identities()
         return {
             f"{path}/{key}": item
-            for path, each in found
+            for path, each in _walk(value, name)
             if dataclasses.is_dataclass(each) and id(each) not in known
             for key, item in _unrecorded(each).items()
             if not isinstance(getattr(type(each), key, None), functools.cached_property)
@@ -140,7 +143,7 @@ class Aliases:
         A new object has None if it has replaced another, and a label if it is in several places.
         """
         places = [(name, path, each) for name, item in members.items() for path, each in _walk(item, name)]
-        counts = collections.Counter(id(each) for _, _, each in places if type(each) is not tuple)
+        counts = collections.Counter(id(each) for _, _, each in places if not isinstance(each, tuple))
         sources = {id(each): f"{_NEW}{path}" for _, path, each in places if counts[id(each)] > 1}
         sources |= {id(each): path for path, each in self._objects.items()}
         moves: dict[str, dict[str, str | None]] = {name: {} for name in members}
@@ -153,18 +156,43 @@ class Aliases:
         """Returns a value that equals `new`, made of the objects that the tool has kept."""
         if (parts := parts_of(new)) is None:
             return new
-        parts = {key: self.restore(f"{path}/{key!r}", item, moves) for key, item in parts.items()}
         source = moves.get(path, path)
         old = self._new.setdefault(source, new) if source and source.startswith(_NEW) else self._objects.get(source)
+        before = parts_of(old) or {}
+        parts = {
+            key: before[key] if _stays(before.get(key), item) else self.restore(f"{path}/{key!r}", item, moves)
+            for key, item in parts.items()
+        }
         return fill(old if isinstance(old, type(new)) else new, parts, new)
+
+
+def _stays(old: object, new: object) -> bool:
+    """Whether a part that cannot be filled in place is unchanged, so that the workflow's own object can stay."""
+    if type(old) in _SCALARS or parts_of(old) is not None:
+        return False
+    has_identity = isinstance(old, Mapping | bytearray) or _converters.find(type(old)) is not None
+    is_alike = type(old) is type(new) or (isinstance(old, Mapping) and type(new) is dict)
+    return has_identity and is_alike and has_same_json(old, new)
+
+
+def has_foreign_container(value: object) -> bool:
+    """Whether a value holds a mutable mapping or set that is no dict or set. Its JSON may lack most of its state."""
+    return any(
+        isinstance(part, MutableMapping | MutableSet) and parts_of(part) is None and not _converters.find(type(part))
+        for _, part in walk(value)
+        if type(part) not in _PLAIN
+    )
 
 
 def fill(target: Any, parts: dict[Any, Any], source: Any) -> Any:
     """Replaces a container's members. `source` has the elements of a set, and a model's extra and set fields."""
     if isinstance(target, tuple):
-        return tuple(parts.values())
+        return tuple.__new__(type(target), parts.values())
     if isinstance(target, list):
         target[:] = parts.values()
+    elif isinstance(target, collections.deque):
+        collections.deque.clear(target)
+        collections.deque.extend(target, parts.values())
     elif isinstance(target, dict | set):
         content: Any = parts if isinstance(target, dict) else list(source)
         target.clear()

@@ -11,9 +11,11 @@ from typing import Any
 from .._encoding import encode, warn
 from .._execution import required
 from ..errors import Unencodable
-from ._aliases import containers_of, fill, parts_of
+from ._aliases import LISTS, containers_of, fill, parts_of
 from ._merges import MISSING, is_equal, is_unchanged
 from ._replay import local
+
+_UNKEYED = (*LISTS, tuple, set)
 
 
 def _checksum(value: object) -> int:
@@ -26,7 +28,7 @@ def _checksum(value: object) -> int:
 def _keyed(first: object, second: object) -> tuple[dict[Any, Any], dict[Any, Any]] | None:
     """Returns the parts of two dicts, or of two objects of one class."""
     is_alike = type(first) is type(second) or (isinstance(first, dict) and isinstance(second, dict))
-    if not is_alike or isinstance(first, list | tuple | set) or (parts := parts_of(first)) is None:
+    if not is_alike or isinstance(first, _UNKEYED) or (parts := parts_of(first)) is None:
         return None
     return parts, parts_of(second) or {}
 
@@ -85,7 +87,7 @@ def lost_path(path: str, base: object, touched: object) -> str | None:
     """Returns the path of a part that the tool has found and changed, and that `base` lacks."""
     if base is MISSING:
         return None if touched == _checksum(MISSING) else path
-    if not isinstance(touched, dict) or isinstance(base, list | tuple | set) or (parts := parts_of(base)) is None:
+    if not isinstance(touched, dict) or isinstance(base, _UNKEYED) or (parts := parts_of(base)) is None:
         return None
     present = {repr(key): item for key, item in parts.items()}
     paths = (lost_path(f"{path}/{key}", present.get(key, MISSING), each) for key, each in touched.items())
@@ -144,7 +146,7 @@ def undone(path: str, before: Any, after: Any, current: Any, doubts: list[str]) 
     if all(isinstance(each, set) for each in (before, after, current)):
         return fill(current, {}, (current - (after - before)) | (before - after))
     if is_unchanged(after, current):
-        is_alike = isinstance(current, list) and type(before) is type(current)
+        is_alike = isinstance(current, LISTS) and type(before) is type(current)
         return fill(current, parts_of(before) or {}, before) if is_alike else before
     doubts.append(path)
     kinds = {type(each) for each in (before, after, current)}

@@ -16,13 +16,14 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from .._attempts import current_step
 from .._decoding import convert, decoder, parse
 from .._differences import walk
 from .._encoding import encode, warn
-from .._equal_values import lost_behaviour
+from .._equal_values import SCALARS, lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases, attributes_of
+from ._aliases import Aliases, attributes_of, has_foreign_container
 from ._bases import lost_path, note_change, on_current_base, relative_to, undone
 from ._globals import global_members
 from ._held_objects import check_rows, warn_of_holders
@@ -98,10 +99,15 @@ def _check_losses(name: str, value: object, back: object, aliases: Aliases) -> N
             if not lost.rpartition("/")[2].startswith("_"):
                 raise _unrestorable(lost)
             _warn_of_cache(lost)
-    returned = dict(walk(back))
+    returned, kept = dict(walk(back)), aliases.identities()
     for path, part in walk(value):
-        # `behaves_alike` has checked the dicts.
-        if not isinstance(part, dict) and (loss := lost_behaviour(part, returned.get(path, part))):
+        # `behaves_alike` has checked the dicts, and a merge fills the workflow's own containers.
+        if type(part) in SCALARS or id(part) in kept:
+            continue
+        loss = None if isinstance(part, dict) else lost_behaviour(part, returned.get(path, part))
+        if isinstance(part, _CONTAINERS) and type(part) is not (kind := type(returned.get(path, part))):
+            loss = f"a {type(part).__name__} becomes a {kind.__name__}; use a plain container or a dataclass"
+        if loss:
             warn(f"{name} of an agent's context comes back changed: {loss}")
 
 
@@ -119,7 +125,8 @@ class Changes:
         self.applied: dict[str, Any] = {}
 
     def _encoded(self, members: dict[Any, Any]) -> dict[str, bytes]:
-        return encoded_members({k: v for k, v in members.items() if self._globals.get(k, MISSING) is not v})
+        own = {name: item for name, item in members.items() if self._globals.get(name, MISSING) is not item}
+        return encoded_members({name: item for name, item in own.items() if not has_foreign_container(item)})
 
     def _copy(self, context: Any) -> Any:
         return copy_of(context, self._names, bool(self._globals))
@@ -174,6 +181,19 @@ class Changes:
                     data[name] = data.get(name, "") + outline([data_in(each, is_global, copies) for each in objects])
         return data
 
+    def _warn_if_outdated(self, given: dict[str, bytes]) -> None:
+        """Each attempt starts from the call's base, because a replay merges its changes with that one."""
+        if current_step().attempt == 1:
+            return
+        # The workflow's thread may change the context meanwhile.
+        with contextlib.suppress(RuntimeError):
+            current = self._encoded(public_members(self._context))
+            if changed := [name for name, data in given.items() if current.get(name) != data]:
+                warn(
+                    f"{changed} of an agent's context has changed since a call began, and its retry gets the earlier "
+                    "value; to see the new one, make the tool inline, and retry a step in a loop"
+                )
+
     def begin(self) -> Callable[[], dict[str, Any]]:
         """Starts an attempt. Returns a function that describes each changed member, without a value if removed."""
         aliases = self._aliases_of(own := self._copy(self._base))
@@ -182,6 +202,7 @@ class Changes:
         self._redirect_variables(own, aliases)
         given = public_members(own)
         before, nested_before = self._encoded(given), aliases.unrecorded_members()
+        self._warn_if_outdated(before)
         attributes, exact = all_members(own) | nested_before, {name: exact_data(given[name]) for name in before}
         shared, were_set = self._shared_data(own, nested_before), set(_set_fields(own))
 

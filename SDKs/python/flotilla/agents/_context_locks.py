@@ -114,7 +114,9 @@ def is_mutable(container: object) -> bool:
     if isinstance(container, BaseModel):
         return not type(container).model_config.get("frozen")
     kind = type(container)
-    return kind is not tuple and not getattr(getattr(kind, "__dataclass_params__", None), "frozen", False)
+    return not isinstance(container, tuple) and not getattr(
+        getattr(kind, "__dataclass_params__", None), "frozen", False
+    )
 
 
 def _queue(use: str, call: object = None) -> list[ContextLock]:

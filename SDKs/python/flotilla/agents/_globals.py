@@ -28,7 +28,7 @@ def application_modules(context: object) -> list[dict[str, Any]]:
 def global_members(context: object, members: dict[Any, Any]) -> dict[Any, Any]:
     """Returns the containers that are variables of the application's modules."""
     containers = {
-        name: item for name, item in members.items() if type(item) is not tuple and parts_of(item) is not None
+        name: item for name, item in members.items() if not isinstance(item, tuple) and parts_of(item) is not None
     }
     if not containers:
         return {}

@@ -6,11 +6,10 @@ import itertools
 from collections.abc import Iterable
 from typing import Any
 
-from pydantic import BaseModel
-
 from .._encoding import warn
 from ..errors import Unencodable
 from ._aliases import containers_of
+from ._context_locks import is_mutable
 from ._globals import application_modules
 
 _VISITS_MAX = 20_000
@@ -32,12 +31,6 @@ def check_rows(name: str, member: object) -> None:
         )
 
 
-def _is_mutable(container: Any) -> bool:
-    if isinstance(container, BaseModel):
-        return not container.model_config.get("frozen")
-    return type(container) is not tuple and not getattr(getattr(container, "__dataclass_params__", 0), "frozen", False)
-
-
 def _parts(holder: Any, modules: set[str]) -> Iterable[object]:
     # `isinstance` would evaluate a lazy proxy.
     if issubclass(kind := type(holder), dict):
@@ -53,7 +46,7 @@ def warn_of_holders(context: object, changed: dict[str, Any], shared: dict[Any, 
         id(each): name
         for name, member in changed.items()
         for each in containers_of({name: member})
-        if id(each) not in known and _is_mutable(each)
+        if id(each) not in known and is_mutable(each)
     }
     if not new:
         return

@@ -113,10 +113,6 @@ def repaired(value: Any, losses: dict[str, Any]) -> Any:
 
 
 def _filled(value: Any, parts: dict[Any, Any]) -> Any:
-    if isinstance(value, collections.deque):
-        return collections.deque(parts.values(), value.maxlen)
-    if isinstance(value, tuple):
-        return tuple.__new__(type(value), parts.values())
     if isinstance(value, BaseModel) and (extra := value.model_extra):
         extra.update({name: parts.pop(name) for name in extra})
     return fill(value, parts, value)

@@ -5,7 +5,6 @@ import contextlib
 import copy
 import functools
 import inspect
-import typing
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
@@ -46,10 +45,7 @@ def encoded_members(members: dict[Any, Any]) -> dict[str, bytes]:
 def assign(context: Any, name: str, value: object) -> None:
     holder = context
     if isinstance(context, tuple | collections.deque):
-        # Other containers are filled in place.
-        if isinstance(old := public_members(context)[name], collections.deque) and old is not value:
-            old.clear()
-            old.extend(typing.cast(Any, value))
+        # Their members are filled in place.
         return
     if isinstance(context, BaseModel) and name not in vars(context):
         holder = context.__pydantic_private__ if name.startswith("_") else context.model_extra

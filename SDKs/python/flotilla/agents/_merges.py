@@ -9,7 +9,7 @@ from .._decoding import parse
 from .._encoding import encode, warn
 from .._equal_values import SCALARS
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases, fill, parts_of
+from ._aliases import LISTS, Aliases, fill, parts_of
 from ._set_fields import set_fields
 
 MISSING = object()
@@ -59,7 +59,7 @@ class Merge:
         if self.allows_equal and isinstance(new, bool | str | None) and current == new:
             warn(f"parallel tools have both set {path} to the same value, and neither has seen the other's change")
             return lambda: current
-        if base is MISSING and has_default and isinstance(new, list | dict | set) and isinstance(current, type(new)):
+        if base is MISSING and has_default and isinstance(new, (*LISTS, dict, set)) and isinstance(current, type(new)):
             base = {} if isinstance(new, dict) else type(new)()
         elif base is MISSING or parts_of(new) is None or path in self.moves or not self.aliases.holds(path, current):
             # Even equal values conflict, because a flag may have guarded an effect that both calls have had.
@@ -69,8 +69,8 @@ class Merge:
                 conflict(path)
             merged = (current - (base - new)) | (new - base)
             return lambda: fill(current, {}, merged)
-        if isinstance(new, list):
-            return self._list(path, base, current, new)
+        if isinstance(new, LISTS):
+            return self._list(path, [*base], current, [*new])
         if getattr(new, "model_extra", None) != getattr(base, "model_extra", None):
             conflict(path)
         sides = [parts_of(each) or {} for each in (base, current, new)]
@@ -81,7 +81,9 @@ class Merge:
         }
         return lambda: fill(current, {k: item for k, plan in plans.items() if (item := plan()) is not MISSING}, new)
 
-    def _list(self, path: str, base: list[Any], current: list[Any], new: list[Any]) -> Plan:
+    def _list(self, path: str, base: list[Any], target: Any, new: list[Any]) -> Plan:
+        current = [*target]
+
         def taken(index: int) -> Plan:
             return lambda: self.aliases.restore(f"{path}/{index}", new[index], self.moves)
 
@@ -102,4 +104,4 @@ class Merge:
             plans += [*map(kept, current[size:]), *appended]
         else:
             conflict(path)
-        return lambda: fill(current, {index: plan() for index, plan in enumerate(plans)}, current)
+        return lambda: fill(target, {index: plan() for index, plan in enumerate(plans)}, target)

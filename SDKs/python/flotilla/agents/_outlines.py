@@ -13,7 +13,7 @@ import random
 import sys
 import threading
 import types
-from collections.abc import Iterator
+from collections.abc import Iterator, MutableMapping, MutableSet
 from enum import Enum
 from typing import Any
 
@@ -45,6 +45,9 @@ def state_of(part: Any) -> object:
     """Returns the state of a standard object that has no attributes for it, or None."""
     if isinstance(part, _BUFFERS):
         return hash(bytes(part) if isinstance(part, array.array) else part.closed or part.getvalue())
+    if isinstance(part, MutableMapping | MutableSet) and parts_of(part) is None:
+        # A lookup may change a cache, or make a request.
+        return outline([*attributes_of(part).values()])
     if isinstance(part, asyncio.Queue | queue.Queue):
         return part.qsize()
     if isinstance(part, asyncio.Event | threading.Event):

@@ -88,9 +88,11 @@ def with_classes(value: Any, kept: Collection[int] = ()) -> Any:
     if kind in _SEQUENCES.values():
         return {kind.__name__: [with_classes(each, kept) for each in value]}
     if kind is collections.deque:
-        return {"deque": [*map(with_classes, value)], "maxlen": value.maxlen}
+        return {"deque": [with_classes(each, kept) for each in value], "maxlen": value.maxlen}
+    if isinstance(value, tuple) and (items := parts_of(value)) is not None and _named(_name_of(kind)) is kind:
+        return {"class": _name_of(kind), "items": [with_classes(each, kept) for each in items.values()]}
     plain = {"class": _name_of(kind), "value": parse(encode(value))}
-    if parts := parts_of(value):
+    if not isinstance(value, tuple) and (parts := parts_of(value)):
         with contextlib.suppress(ValueError, TypeError):
             back = parts_of(from_classes(plain)) or {}
             # A field that the JSON lacks may hold a secret.
@@ -118,6 +120,8 @@ def from_classes(plain: Any, step: str = "tool") -> Any:
         return mapping
     if "deque" in plain:
         return collections.deque(map(inner, plain["deque"]), plain["maxlen"])
+    if "items" in plain:
+        return kind(*map(inner, plain["items"]))
     if "class" in plain:
         value = convert(decoder(kind), plain["value"])
         for name, item in plain.get("fields", {}).items():

@@ -381,7 +381,10 @@ def access_of(function: object, context: object) -> Access:
     helpers = [each for each in used if callable(each) or (parts_of(each) is None and attributes_of(each))]
     variables = copy_context().values()
     if not search.writes:
-        data = {id(context), *(id(each) for each in containers_of(public_members(context)) if type(each) is not tuple)}
+        data = {
+            id(context),
+            *(id(each) for each in containers_of(public_members(context)) if not isinstance(each, tuple)),
+        }
         # Any code can find the context in a `ContextVar`.
         search.writes = any(refers_to(each, data) for each in helpers) or any(id(each) in data for each in variables)
     if (search.writes and _can_change(context)) or (search.appends and search.reads):
