@@ -6,11 +6,13 @@ import dataclasses
 import types
 from typing import Any, NamedTuple
 
+import pydantic
 import pytest
 
 import flotilla
 from flotilla import _encoding
 from flotilla.agents._aliases import Aliases
+from flotilla.agents._bases import undone
 from flotilla.agents._merges import Merge
 from shops import SHOPS, result_of
 from test_context import asker
@@ -103,14 +105,16 @@ class Refunds(collections.UserDict):
         self.data[order] = self.data.get(order, 0) + cents
 
 
+@pytest.mark.parametrize("is_nested", [False, True])
 @pytest.mark.parametrize("create", [Refunds, collections.ChainMap])
-async def test_a_mapping_that_is_no_dict_is_shared_and_the_log_names_its_change(create, caplog):
-    async def act(team, _):
-        team.held["a"] = 5
+async def test_a_mapping_that_is_no_dict_is_shared_and_the_log_names_its_change(create, is_nested, caplog):
+    async def act(context, _):
+        getattr(context, "team", context).held["a"] = 5
 
     @flotilla.workflow
     async def shop() -> bool:
-        await ask(team := Team(held := create()))
+        team = Team(held := create())
+        await ask(Desk(team=team) if is_nested else team)
         return team.held is held and held == {"a": 5}
 
     ask = asker("pydantic-ai", act, 1)
@@ -169,3 +173,75 @@ async def test_the_log_names_a_member_that_has_changed_before_a_tools_next_attem
         await run.result()
     assert "['held'] of an agent's context has changed since" in caplog.text
     caplog.clear()
+
+
+class History(collections.deque):
+    def __init__(self):
+        super().__init__(maxlen=3)
+        self.owner = "ann"
+
+
+@dataclasses.dataclass(frozen=True)
+class Seat:
+    number: int
+
+
+class Open(pydantic.BaseModel, extra="allow"):
+    count: int = 0
+
+
+def finish_first(team):
+    (team.held.popleft() if isinstance(team.held, collections.deque) else team.held.pop(0)).is_done = True
+
+
+def count(team):
+    team.count += 1
+
+
+@pytest.mark.parametrize(
+    ("create", "change"),
+    [
+        (lambda: [Ticket(), Ticket()], finish_first),
+        (lambda: collections.deque([Ticket(), Ticket()]), finish_first),
+        (lambda: [bytearray(), bytearray()], lambda team: team.held.pop(0)),
+        (lambda: [bytearray(), bytearray()], lambda team: team.held[0].extend(b"a")),
+        (lambda: [bytearray(), bytearray()], lambda team: (count(team), team.held.__setitem__(0, bytearray()))),
+        (lambda: [collections.ChainMap(), Outcomes([], collections.deque())], count),
+        (lambda: {Seat(1)}, count),
+        (lambda: [Open(first=[], second=[])], lambda team: team.held[0].first.append(1)),
+        (lambda: [Open(first=[], second=[])], lambda team: setattr(team.held[0], "count", 1)),
+    ],
+)
+async def test_the_workflows_other_names_for_the_parts_show_what_a_direct_call_would(create, change):
+    def parts(held):
+        return [*held, *(item for each in held for item in getattr(each, "model_extra", {}).values())]
+
+    async def outcome(call):
+        names = parts(held := create())
+        await call(desk := Desk(team=Team(held)))
+        places = [[each is name for name in names] for each in parts(desk.team.held)]
+        return repr([desk, names, places])
+
+    async def act(desk, _=0):
+        change(desk.team)
+
+    ask = asker("pydantic-ai", act, 1)
+    assert await result_of(lambda _: outcome(ask)) == await outcome(act)
+
+
+async def test_a_tool_reads_the_attributes_of_a_deques_subclass():
+    async def act(team, _):
+        team.count = len(team.held.owner)
+
+    async def shop(_):
+        await ask(team := Team(History()))
+        return team.count
+
+    ask = asker("pydantic-ai", act, 1)
+    assert await result_of(shop) == 3
+
+
+def test_an_undo_reaches_the_list_in_a_named_tuple():
+    before, after, current = (Outcomes(good, collections.deque()) for good in ([], ["a"], ["a"]))
+    assert undone("outcomes", before, after, current, []) is current
+    assert current.good == []

@@ -5,7 +5,7 @@ import copy
 import dataclasses
 import functools
 import inspect
-from collections.abc import Iterator, Mapping, MutableMapping, MutableSet
+from collections.abc import Iterator, Mapping, MutableMapping, MutableSequence, MutableSet
 from datetime import date
 from typing import Any
 
@@ -13,7 +13,6 @@ from pydantic import BaseModel
 
 from .. import _converters
 from .._codec import has_same_json
-from .._differences import walk
 from .._encoding import encode
 from .._equal_values import has_zone, lost_behaviour
 from ..errors import Unencodable
@@ -24,28 +23,40 @@ _IMMUTABLE = str | int | float | bytes | date | None
 #: The mutable sequences.
 LISTS = (list, collections.deque)
 _SCALARS = frozenset({str, int, float, bool, type(None)})
-_PLAIN = _SCALARS | {list, dict, set, tuple}
 
 
 def parts_of(value: Any) -> dict[Any, Any] | None:
     """Returns the members of a container, or None for another value."""
     if isinstance(value, dict):
         return dict(value)
-    if isinstance(value, LISTS) or type(value) is tuple or (isinstance(value, tuple) and hasattr(value, "_fields")):
+    # A copy of a subclass would lose its attributes.
+    is_named = isinstance(value, tuple) and hasattr(value, "_fields") and not getattr(value, "__dict__", None)
+    if is_named or isinstance(value, list) or type(value) in (tuple, collections.deque):
         return dict(enumerate(value))
     if isinstance(value, BaseModel):
-        return dict(vars(value))
+        return vars(value) | (value.model_extra or {})
     if dataclasses.is_dataclass(value):
         return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
     return {} if isinstance(value, set) else None
 
 
 def all_parts_of(value: Any) -> dict[Any, Any]:
-    """Also has those that `fill` cannot replace: of LangGraph's `Send`, and a model's extra fields."""
+    """Also has those of LangGraph's `Send`."""
     if type(value).__name__ == "Send" and type(value).__module__.startswith("langgraph."):
         return attributes_of(value)
-    extra = value.model_extra if isinstance(value, BaseModel) else None
-    return {} if isinstance(value, type) else (parts_of(value) or {}) | (extra or {})
+    return {} if isinstance(value, type) else parts_of(value) or {}
+
+
+def is_foreign(value: object) -> bool:
+    """Whether a value is a mutable mapping or set that is no dict or set. It may be a store, and so is shared."""
+    is_mutable = isinstance(value, MutableMapping | MutableSet)
+    return is_mutable and parts_of(value) is None and _converters.find(type(value)) is None
+
+
+def _is_leaf(value: object) -> bool:
+    """Whether a value has no parts to fill, although the workflow may hold it by another name."""
+    is_collection = isinstance(value, Mapping | MutableSet | MutableSequence)
+    return (is_collection or _converters.find(type(value)) is not None) and parts_of(value) is None
 
 
 @functools.lru_cache(maxsize=1024)
@@ -74,12 +85,17 @@ def _unrecorded(container: object) -> dict[str, Any]:
     return {name: item for name, item in attributes_of(container).items() if name not in recorded}
 
 
-def _walk(value: object, path: str, ancestors: tuple[int, ...] = ()) -> Iterator[tuple[str, object]]:
-    if id(value) not in ancestors and (parts := parts_of(value)) is not None:
+def _walk(
+    value: object, path: str, leaves: dict[str, object] | None = None, ancestors: tuple[int, ...] = ()
+) -> Iterator[tuple[str, object]]:
+    if (parts := parts_of(value)) is None:
+        if leaves is not None and _is_leaf(value):
+            leaves[path] = value
+    elif id(value) not in ancestors:
         yield path, value
         for key, item in parts.items():
             if type(item) not in _SCALARS:
-                yield from _walk(item, f"{path}/{key!r}", (*ancestors, id(value)))
+                yield from _walk(item, f"{path}/{key!r}", leaves, (*ancestors, id(value)))
 
 
 def containers_of(members: dict[Any, Any]) -> list[object]:
@@ -91,16 +107,17 @@ class Aliases:
     """The containers in a context before a call, by their paths."""
 
     def __init__(self, members: dict[str, Any]) -> None:
-        self._objects = {path: each for name, item in members.items() for path, each in _walk(item, name)}
+        self._leaves: dict[str, object] = {}
+        self._objects = {path: each for name, item in members.items() for path, each in _walk(item, name, self._leaves)}
         self._new: dict[str, object] = {}
 
     def at(self, path: str) -> object:
         """Returns the container that was at a path."""
         return self._objects.get(path)
 
-    def identities(self) -> set[int]:
+    def identities(self, *, with_leaves: bool = False) -> set[int]:
         """Returns the IDs of the containers."""
-        return set(map(id, self._objects.values()))
+        return set(map(id, (self._objects | (self._leaves if with_leaves else {})).values()))
 
     def counterparts(self, other: "Aliases") -> dict[int, object]:
         """Returns the containers of a copy, by the IDs of these. Unrelated objects may share a tuple."""
@@ -119,6 +136,17 @@ class Aliases:
         return {
             f"{path}/{name}": item for path, each in self._objects.items() for name, item in _unrecorded(each).items()
         }
+
+    def foreign(self) -> dict[str, object]:
+        """Returns the shared mappings and sets, by path."""
+        return {path: each for path, each in self._leaves.items() if is_foreign(each)}
+
+    def removed(self, name: str, base: object, reachable: set[int]) -> Iterator[tuple[str, object, object]]:
+        """Yields the outermost containers that a member has lost, with their paths and their values in `base`."""
+        for path, before in _walk(base, name):
+            if (each := self.at(path)) is not None and id(each) not in reachable and not isinstance(each, tuple):
+                reachable.update(map(id, containers_of({path: each})))
+                yield path, before, each
 
     def default_of(self, path: str) -> object:
         """Returns the value that the class of a container has for one of those attributes, or None."""
@@ -142,7 +170,8 @@ class Aliases:
 
         A new object has None if it has replaced another, and a label if it is in several places.
         """
-        places = [(name, path, each) for name, item in members.items() for path, each in _walk(item, name)]
+        leaves = {name: dict[str, object]() for name in members}
+        places = [(name, *each) for name, item in members.items() for each in _walk(item, name, leaves[name])]
         counts = collections.Counter(id(each) for _, _, each in places if not isinstance(each, tuple))
         sources = {id(each): f"{_NEW}{path}" for _, path, each in places if counts[id(each)] > 1}
         sources |= {id(each): path for path, each in self._objects.items()}
@@ -150,57 +179,56 @@ class Aliases:
         for name, path, each in places:
             if self._objects.get(path) is not each and (path in self._objects or id(each) in sources):
                 moves[name][path] = sources.get(id(each))
+        origins = {id(each): path for path, each in self._leaves.items()}
+        for name, own in leaves.items():
+            moved = (path for path, each in own.items() if id(each) in origins and self._leaves.get(path) is not each)
+            moves[name] |= {path: origins[id(own[path])] for path in moved}
+        for path, each in self._leaves.items():
+            for name in members:
+                if (path == name or path.startswith(f"{name}/")) and leaves[name].get(path) is not each:
+                    moves[name].setdefault(path, None)
         return moves
 
     def restore(self, path: str, new: Any, moves: dict[str, Any]) -> Any:
         """Returns a value that equals `new`, made of the objects that the tool has kept."""
+        source = moves.get(path, path)
+        if (leaf := self._leaves.get(source)) is not None:
+            if isinstance(leaf, bytearray) and isinstance(new, bytes | bytearray):
+                leaf[:] = new
+            if is_foreign(leaf) or has_same_json(leaf, new):
+                return leaf
         if (parts := parts_of(new)) is None:
             return new
-        source = moves.get(path, path)
+        parts = {key: self.restore(f"{path}/{key!r}", item, moves) for key, item in parts.items()}
         old = self._new.setdefault(source, new) if source and source.startswith(_NEW) else self._objects.get(source)
-        before = parts_of(old) or {}
-        parts = {
-            key: before[key] if _stays(before.get(key), item) else self.restore(f"{path}/{key!r}", item, moves)
-            for key, item in parts.items()
-        }
         return fill(old if isinstance(old, type(new)) else new, parts, new)
 
 
-def _stays(old: object, new: object) -> bool:
-    """Whether a part that cannot be filled in place is unchanged, so that the workflow's own object can stay."""
-    if type(old) in _SCALARS or parts_of(old) is not None:
-        return False
-    has_identity = isinstance(old, Mapping | bytearray) or _converters.find(type(old)) is not None
-    is_alike = type(old) is type(new) or (isinstance(old, Mapping) and type(new) is dict)
-    return has_identity and is_alike and has_same_json(old, new)
-
-
-def has_foreign_container(value: object) -> bool:
-    """Whether a value holds a mutable mapping or set that is no dict or set. Its JSON may lack most of its state."""
-    return any(
-        isinstance(part, MutableMapping | MutableSet) and parts_of(part) is None and not _converters.find(type(part))
-        for _, part in walk(value)
-        if type(part) not in _PLAIN
-    )
+def _with_own_elements(source: Any, target: set[Any]) -> list[Any]:
+    own = {each: each for each in target if type(each) not in _SCALARS}
+    return [own[each] if each in own and has_same_json(own[each], each) else each for each in source]
 
 
 def fill(target: Any, parts: dict[Any, Any], source: Any) -> Any:
-    """Replaces a container's members. `source` has the elements of a set, and a model's extra and set fields."""
+    """Replaces a container's members. `source` has the elements of a set, and a model's set fields."""
     if isinstance(target, tuple):
-        return tuple.__new__(type(target), parts.values())
+        is_same = [*map(id, target)] == [*map(id, parts.values())]
+        return target if is_same else tuple.__new__(type(target), parts.values())
     if isinstance(target, list):
         target[:] = parts.values()
     elif isinstance(target, collections.deque):
-        collections.deque.clear(target)
-        collections.deque.extend(target, parts.values())
+        target.clear()
+        target.extend(parts.values())
     elif isinstance(target, dict | set):
-        content: Any = parts if isinstance(target, dict) else list(source)
+        content: Any = parts if isinstance(target, dict) else _with_own_elements(source, target)
         target.clear()
         target.update(content)
     else:
         if isinstance(target, BaseModel):
             target.model_fields_set.update(source.model_fields_set)
-            parts["__pydantic_extra__"] = copied(source.model_extra, {})
+            if source.model_extra is not None:
+                extra = [key for key in parts if key not in vars(source) and key not in type(target).model_fields]
+                parts["__pydantic_extra__"] = {key: parts.pop(key) for key in extra}
         for key, item in parts.items():
             object.__setattr__(target, key, item)
     return target
@@ -213,10 +241,10 @@ def copied(value: Any, memo: dict[int, Any]) -> Any:
     if (parts := parts_of(value)) is None:
         try:
             encode(value)
-            return copy.deepcopy(value, memo)
+            return value if is_foreign(value) else copy.deepcopy(value, memo)
         except (Unencodable, TypeError):
             return value
-    own = memo[id(value)] = copy.copy(value)
+    own = memo[id(value)] = value if isinstance(value, tuple) else copy.copy(value)
     memo[id(value)] = fill(own, {key: copied(item, memo) for key, item in parts.items()}, value)
     return memo[id(value)]
 

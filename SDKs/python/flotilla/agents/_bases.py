@@ -139,6 +139,9 @@ def undone(path: str, before: Any, after: Any, current: Any, doubts: list[str]) 
             first, second, third = (each.get(key, MISSING) for each in sides)
             parts[key] = undone(f"{path}/{key!r}", first, second, third, doubts)
         return _filled(current, parts)
+    if all(isinstance(each, tuple) and len(each) == len(before) for each in (before, after, current)):
+        triples = enumerate(zip(before, after, current, strict=True))
+        return fill(current, {index: undone(f"{path}/{index}", *each, doubts) for index, each in triples}, current)
     are_lists = all(isinstance(each, list) for each in (before, after, current))
     if are_lists and is_equal(after[: len(before)], before) and is_equal(current[: len(after)], after):
         del current[len(before) : len(after)]

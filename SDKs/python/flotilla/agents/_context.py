@@ -9,7 +9,7 @@ import functools
 import itertools
 import re
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar, copy_context
 from enum import Enum
 from typing import Any
@@ -23,13 +23,13 @@ from .._encoding import encode, warn
 from .._equal_values import SCALARS, lost_behaviour
 from .._execution import required
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases, attributes_of, has_foreign_container
+from ._aliases import Aliases, attributes_of, containers_of, is_foreign
 from ._bases import lost_path, note_change, on_current_base, relative_to, undone
 from ._globals import global_members
 from ._held_objects import check_rows, warn_of_holders
 from ._helpers import rebound, refers_to, release_copies
 from ._members import all_members, assign, copy_of, encoded_members, is_client, public_members
-from ._merges import MISSING, Merge, Plan, conflict
+from ._merges import MISSING, Merge, Plan, conflict, is_equal
 from ._outlines import exact_data, is_of_application, is_opaque, outline, plain_objects
 from ._replay import local, retried_failures
 from ._set_fields import lost_set_fields, with_set_fields
@@ -99,24 +99,39 @@ def _check_losses(name: str, value: object, back: object, aliases: Aliases) -> N
             if not lost.rpartition("/")[2].startswith("_"):
                 raise _unrestorable(lost)
             _warn_of_cache(lost)
-    returned, kept = dict(walk(back)), aliases.identities()
+    returned, kept = dict(walk(back)), aliases.identities(with_leaves=True)
     for path, part in walk(value):
         # `behaves_alike` has checked the dicts, and a merge fills the workflow's own containers.
         if type(part) in SCALARS or id(part) in kept:
             continue
         loss = None if isinstance(part, dict) else lost_behaviour(part, returned.get(path, part))
-        if isinstance(part, _CONTAINERS) and type(part) is not (kind := type(returned.get(path, part))):
+        if isinstance(part, (*_CONTAINERS, Mapping)) and type(part) is not (kind := type(returned.get(path, part))):
             loss = f"a {type(part).__name__} becomes a {kind.__name__}; use a plain container or a dataclass"
         if loss:
             warn(f"{name} of an agent's context comes back changed: {loss}")
+
+
+def _changes_of_removed(name: str, base: object, aliases: Aliases, reachable: set[int]) -> dict[str, Any]:
+    """A tool may take a job from a queue and mark it as done, while the workflow holds that job."""
+    found = {}
+    for path, before, value in aliases.removed(name, base, reachable):
+        if not is_equal(before, value):
+            try:
+                from_classes(plain := with_classes(value, aliases.identities(with_leaves=True)))
+                found[path] = [plain, aliases.moves({path: value})[path]]
+            except (ValueError, TypeError, Unencodable):
+                warn(f"a tool has changed and removed {path} of its context, and the workflow's object lacks that")
+    return {"removed": found} if found else {}
 
 
 class Changes:
     """One call's view of the public members of a context that have JSON. Others, such as clients, are shared."""
 
     def __init__(self, context: Any) -> None:
-        self._globals = global_members(context, public_members(context))
-        self._context, self._names = context, list(self._encoded(public_members(context)))
+        members = public_members(context)
+        #: Those that may outlive the run.
+        self._globals = global_members(context, members) | {k: v for k, v in members.items() if is_foreign(v)}
+        self._context, self._names = context, list(self._encoded(members))
         self._base, self._aliases = self._copy(context), self._aliases_of(context)
         # The entry keeps the context alive, so that its ID stays unique.
         self._versions = local(("context", id(context)), lambda: (context, collections.Counter[str]()))[1]
@@ -125,8 +140,7 @@ class Changes:
         self.applied: dict[str, Any] = {}
 
     def _encoded(self, members: dict[Any, Any]) -> dict[str, bytes]:
-        own = {name: item for name, item in members.items() if self._globals.get(name, MISSING) is not item}
-        return encoded_members({name: item for name, item in own.items() if not has_foreign_container(item)})
+        return encoded_members({k: v for k, v in members.items() if self._globals.get(k, MISSING) is not v})
 
     def _copy(self, context: Any) -> Any:
         return copy_of(context, self._names, bool(self._globals))
@@ -204,7 +218,7 @@ class Changes:
         before, nested_before = self._encoded(given), aliases.unrecorded_members()
         self._warn_if_outdated(before)
         attributes, exact = all_members(own) | nested_before, {name: exact_data(given[name]) for name in before}
-        shared, were_set = self._shared_data(own, nested_before), set(_set_fields(own))
+        shared, were_set = self._shared_data(own, nested_before | aliases.foreign()), set(_set_fields(own))
 
         def describe(name: str, value: object, encoded: bytes | None, moves: object) -> dict[str, Any]:
             if own is not self._context and isinstance(name, str):
@@ -217,7 +231,7 @@ class Changes:
                 elif not isinstance(own, dict) and hasattr(type(own), name):
                     change["isDeclared"] = True
                 # A merge fills the workflow's own containers, so their classes need no record.
-                kept = aliases.identities()
+                kept = aliases.identities(with_leaves=True)
                 with contextlib.suppress(ValueError, TypeError):
                     if encoded is not None and _is_same(
                         back := _decoded(own, name, plain := parse(encoded)), value, kept
@@ -257,7 +271,7 @@ class Changes:
                 elif not (is_new and default == nested[name]):
                     raise _unrestorable(name)
             # This is no error, because the object may be a service that outlives the run.
-            for name, data in self._shared_data(own, nested).items():
+            for name, data in self._shared_data(own, nested | aliases.foreign()).items():
                 if shared.get(name, data) != data:
                     warn(
                         f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "
@@ -286,6 +300,9 @@ class Changes:
                 if name in last:
                     unchanged = describe(name, MISSING, None, None) | {"isSame": True}
                     changes[name] = changes.get(name, unchanged) | {"isLast": True}
+            reachable = set(map(id, containers_of(members))) if changes else set()
+            for name, change in changes.items():
+                change |= _changes_of_removed(name, public_members(self._base).get(name), aliases, reachable)
             others = {name: item for name, item in all_members(own).items() if name not in after}
             warn_of_holders(
                 own, {name: members[name] for name in changes if name in after}, others, aliases.identities()
@@ -315,7 +332,7 @@ class Changes:
         if not changes:
             return
         base, current, plans = public_members(self._base), public_members(self._context), dict[str, Plan]()
-        originals = self._aliases_of(self._base)
+        originals, removals = self._aliases_of(self._base), list[Plan]()
         for name, change in changes.items():
             if change["version"] != self._base_versions[name]:
                 # A record holds the whole value, so a merge with another base would repeat or drop changes.
@@ -328,6 +345,9 @@ class Changes:
             if "isSame" in change:
                 plans[name] = functools.partial(current.get, name, MISSING)
                 continue
+            for path, (plain, moves) in change.get("removed", {}).items():
+                if (held := self._aliases.at(path)) is not None:
+                    removals += [Merge(self._aliases, moves).plan(path, originals.at(path), held, from_classes(plain))]
             moves = change.get("moves", {})
             for source in filter(None, moves.values()):
                 if self._aliases.at(source) != originals.at(source):
@@ -342,6 +362,8 @@ class Changes:
         if (former := changed_members.get()) is not None:
             former |= dict.fromkeys(plans) | encoded_members({name: current[name] for name in plans if name in current})
         self.applied = changes
+        for plan in removals:
+            plan()
         for name, plan in plans.items():
             if "isLast" in changes[name]:
                 assign(self._context, name, MISSING)

@@ -25,11 +25,13 @@ def application_modules(context: object) -> list[dict[str, Any]]:
     return _application_modules(type(context).__module__.partition(".")[0], len(sys.modules))
 
 
+def _is_changeable(value: object) -> bool:
+    return any(map(_is_changeable, value)) if isinstance(value, tuple) else parts_of(value) is not None
+
+
 def global_members(context: object, members: dict[Any, Any]) -> dict[Any, Any]:
     """Returns the containers that are variables of the application's modules."""
-    containers = {
-        name: item for name, item in members.items() if not isinstance(item, tuple) and parts_of(item) is not None
-    }
+    containers = {name: item for name, item in members.items() if _is_changeable(item)}
     if not containers:
         return {}
     package = type(context).__module__.partition(".")[0]

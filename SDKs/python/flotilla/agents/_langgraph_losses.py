@@ -98,7 +98,7 @@ def repaired(value: Any, losses: dict[str, Any]) -> Any:
             return value.astimezone(ZoneInfo(losses["zone"]))
     inner, each = losses.get("parts", {}), losses.get("each", {})
     if (inner or each) and (parts := all_parts_of(value)):
-        value = _filled(value, {key: repaired(item, inner.get(repr(key), each)) for key, item in parts.items()})
+        value = fill(value, {key: repaired(item, inner.get(repr(key), each)) for key, item in parts.items()}, value)
     # A deploy may have changed the type of a field.
     if "tuple" in losses and isinstance(value, list):
         return tuple(value)
@@ -110,9 +110,3 @@ def repaired(value: Any, losses: dict[str, Any]) -> Any:
         (mapping := from_classes(losses["empty"])).update(value)
         return mapping
     return value
-
-
-def _filled(value: Any, parts: dict[Any, Any]) -> Any:
-    if isinstance(value, BaseModel) and (extra := value.model_extra):
-        extra.update({name: parts.pop(name) for name in extra})
-    return fill(value, parts, value)

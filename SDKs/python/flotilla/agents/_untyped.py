@@ -6,7 +6,8 @@ import dataclasses
 import functools
 import importlib
 import inspect
-from collections.abc import Collection
+import typing
+from collections.abc import Collection, Mapping
 from enum import Enum
 from types import ModuleType
 from typing import Any
@@ -79,7 +80,7 @@ def with_classes(value: Any, kept: Collection[int] = ()) -> Any:
     """Returns JSON for `from_classes`. The dicts whose IDs are `kept` become plain ones."""
     if value is None or (kind := type(value)) in (str, int, float, bool):
         return value
-    if isinstance(value, dict):
+    if isinstance(value, dict) or (isinstance(value, Mapping) and id(value) in kept):
         plain: dict[str, Any] = {"dict": [[with_classes(key), with_classes(item, kept)] for key, item in value.items()]}
         if isinstance(value, _MAPPINGS) and id(value) not in kept:
             factory = getattr(value, "default_factory", None)
@@ -121,7 +122,7 @@ def from_classes(plain: Any, step: str = "tool") -> Any:
     if "deque" in plain:
         return collections.deque(map(inner, plain["deque"]), plain["maxlen"])
     if "items" in plain:
-        return kind(*map(inner, plain["items"]))
+        return typing.cast(Any, kind)._make(map(inner, plain["items"]))
     if "class" in plain:
         value = convert(decoder(kind), plain["value"])
         for name, item in plain.get("fields", {}).items():
