@@ -101,15 +101,38 @@ async def test_an_answer_does_not_go_to_an_added_question(before, after, thread)
     assert charged == []
 
 
-@pytest.mark.parametrize("after", [{"send": ship}, {"prepare": prepare, "ship": ship}])
-async def test_a_question_keeps_its_answer_if_it_is_moved(after):
-    async with deployed({"nodes": {"ship": ship}}, {"nodes": after}, asking()) as run:
+def nested(node):
+    return StateGraph(dict).add_node("review", node).add_edge(START, "review").compile()
+
+
+@pytest.mark.parametrize("thread", [lambda: "order", lambda: str(uuid.uuid4())], ids=["fixed", "random"])
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ({"manager": ship, "legal": ship}, {"legal": ship, "manager": ship}),
+        ({"manager": ship, "legal": ship}, {"legal": ship}),
+        ({"legal": ship}, {"fraud": ship, "legal": ship}),
+        ({"manager": nested(ship), "legal": nested(ship)}, {"legal": nested(ship)}),
+        ({"review": ship}, {"review": helped}),
+    ],
+)
+async def test_an_answer_does_not_go_to_an_equal_question_of_other_code(before, after, thread):
+    async with deployed({"nodes": before}, {"nodes": after}, asking(thread)) as run:
+        assert "has taken the place" in await reason_for_pause(run)
+
+
+@pytest.mark.parametrize("node", [ship, nested(ship)])
+async def test_a_question_keeps_its_answer_behind_an_added_node(node):
+    async with deployed({"nodes": {"ship": node}}, {"nodes": {"prepare": prepare, "ship": node}}, asking()) as run:
         assert await run.result() == ["yes"]
 
 
-async def test_an_edited_question_gets_the_answer_once_an_operator_accepts_that():
-    async with deployed({"nodes": {"ship": ship}}, {"nodes": {"ship": edited}}, asking()) as run:
-        assert "another value than when it was shown" in await reason_for_pause(run)
+@pytest.mark.parametrize(
+    ("after", "reason"), [({"ship": edited}, "another value than when it was shown"), ({"send": ship}, "a rename")]
+)
+async def test_an_edited_or_renamed_question_gets_the_answer_once_an_operator_accepts_that(after, reason):
+    async with deployed({"nodes": {"ship": ship}}, {"nodes": after}, asking()) as run:
+        assert reason in await reason_for_pause(run)
         await run.resume(accept=True)
         with contextlib.suppress(flotilla.AlreadyCompleted):
             await answer(run, (await events_of(run, ApprovalRequest, 1))[0].id, True)

@@ -8,6 +8,7 @@ import dataclasses
 import dis
 import functools
 import itertools
+import re
 import traceback
 import types
 from collections.abc import Iterable
@@ -19,6 +20,7 @@ from langgraph.errors import GraphInterrupt
 from langgraph.types import Interrupt
 
 from .._execution import required
+from .._failures import SDK_FOLDER
 from ._approvals import record_answer
 from ._calls import refuse
 from ._decisions import decisions
@@ -27,6 +29,8 @@ from ._langgraph_sends import Branches
 from ._replay import digest, is_undone, local, retried_failures
 
 _FRAMES_MAX = 4
+#: Matches the files whose functions an upgrade may rename.
+_LIBRARIES = f"-packages/|^{re.escape(SDK_FOLDER)}"
 
 
 def _reviewed(value: object) -> str | None:
@@ -55,24 +59,27 @@ def _calls(caller: types.CodeType, name: str) -> int:
     return sum(each.argval == name and "LOAD" in each.opname for each in dis.get_instructions(caller))
 
 
-def _source(node: str, raised: GraphInterrupt) -> str:
-    """Stands for the code that asks: its node, its innermost functions, and how often each calls the next."""
+def _source(task: Any, raised: GraphInterrupt) -> list[str]:
+    """Stands for the code that asks: for its nodes and innermost functions, and for how often each calls the next."""
     stack = [frame.f_code for frame, _ in traceback.walk_tb(raised.__traceback__)][-_FRAMES_MAX:]
-    return digest([node, [(each.co_name, _calls(each, callee.co_name)) for each, callee in itertools.pairwise(stack)]])
+    nodes = re.findall(r"([^|:]+):", task.config["configurable"].get("checkpoint_ns", ""))
+    own = [each.co_name for each in stack if not re.search(_LIBRARIES, each.co_filename)]
+    calls = [(each.co_name, _calls(each, callee.co_name)) for each, callee in itertools.pairwise(stack)]
+    return [digest([task.name, nodes, own]), digest(calls)]
 
 
 @dataclasses.dataclass
 class _Question:
     interrupt: Interrupt
     thread: str
-    source: str
+    source: list[str]
     subject: list[str]
     made_calls: str
     branches: Branches
 
-    def replaces(self, source: str, value: str) -> bool:
-        """A deploy may edit a question or move it, but one that does both has likely added another."""
-        return source != self.source and value != self.subject[1]
+    def replaces(self, source: list[str], value: str) -> bool:
+        """Two nodes may ask with equal values. A function with another value and more calls has likely added one."""
+        return source[0] != self.source[0] or (source != self.source and value != self.subject[1])
 
 
 class InterruptIDs:
@@ -99,7 +106,7 @@ class InterruptIDs:
             if self._values.get(each.id) != value:
                 self._values[each.id] = value
                 self._own.setdefault(each.id, thread)
-                source, subject = _source(task.name, raised), _subject(state, each)
+                source, subject = _source(task, raised), _subject(state, each)
                 self._unrecorded.append(
                     _Question(each, self._own[each.id], source, subject, _made_calls(state), Branches(task.config))
                 )
@@ -126,8 +133,8 @@ class InterruptIDs:
                 )
             if was_displacing or own.replaces(source, recorded[1]):
                 required("a graph").doubt(
-                    "an interrupt has taken the place of one with another value from other code, and would get the "
-                    "answer to that; guard an added question with flotilla.patched, or roll back"
+                    "an interrupt has taken the place of one from another node or function, and would get the answer "
+                    "to that; accept only a rename, and otherwise guard the change with flotilla.patched, or roll back"
                 )
             else:
                 self._compare(own.subject, recorded, is_review=calls is not None)
