@@ -12,6 +12,7 @@ import flotilla
 import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import langgraph, openai_agents
+from shops import deployed
 
 pytestmark = pytest.mark.flotilla
 
@@ -101,3 +102,19 @@ async def test_a_retry_or_a_fork_redoes_the_request_that_a_models_timeout_has_in
         else:
             await run.retry()
         assert await run.result() == "Done: "
+
+
+async def test_a_deploy_may_remove_the_timeout_that_a_past_call_has_reached():
+    async def charge() -> str:
+        """Hangs."""
+        await asyncio.Event().wait()
+
+    async def body(settings, wait):
+        answer = (await openai_agents.run(shops[settings["limit"]], "charge")).final_output
+        await wait()
+        return [answer]
+
+    tools = {each: openai_agents.tool(agents.function_tool(charge, timeout=each)) for each in (0.1, None)}
+    shops = {limit: runners.shop(tools=[each]) for limit, each in tools.items()}
+    async with deployed({"limit": 0.1}, {"limit": None}, body) as run:
+        assert "timed out after 0.1 seconds" in (await run.result())[0]

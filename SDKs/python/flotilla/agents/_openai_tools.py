@@ -106,8 +106,9 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
             return await _invoke_function_tool_with_metadata(
                 function_tool=running, context=context, arguments=arguments
             )
-    except ToolTimeoutError:
-        return await _timeout_result(function_tool, context)
+    except ToolTimeoutError as expiry:
+        # A deploy may have changed the timeout.
+        return await _timeout_result(function_tool, context, float(str(expiry)))
     finally:
         is_guarded.set(outer)
         outer_turn.set(None)
@@ -124,9 +125,9 @@ class ToolTimeoutError(Exception):
     """Carries the timeout of a step past the tool's error handler, which gets a delegate's error of the SDK."""
 
 
-async def _timeout_result(timed: Any, context: ToolContext[Any]) -> _FunctionToolInvocationResult:
+async def _timeout_result(timed: Any, context: ToolContext[Any], seconds: float) -> _FunctionToolInvocationResult:
     """Does what the SDK does when its own timer fires."""
-    facts = {"tool_name": timed.name, "timeout_seconds": timed.timeout_seconds}
+    facts = {"tool_name": timed.name, "timeout_seconds": seconds}
     if timed.timeout_behavior == "raise_exception":
         raise agents.ToolTimeoutError(**facts) from None
     if timed.timeout_error_function is None:
@@ -278,7 +279,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                     raise
                 await await_threads()
                 # Only a failed step is redone by an operator's retry.
-                raise ToolTimeoutError from None
+                raise ToolTimeoutError(self._timeout) from None
             for name in (name for name, item in _members_of(ctx.agent).items() if members.get(name) != item):
                 warn(
                     f"{name} of an agent has changed while its tool '{call.name}' ran, and a restart undoes that; "
