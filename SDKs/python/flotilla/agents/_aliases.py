@@ -5,9 +5,12 @@ import copy
 import dataclasses
 import functools
 import inspect
-from collections.abc import Iterator, Mapping, MutableMapping, MutableSequence, MutableSet
-from datetime import date
+from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping, MutableSequence, MutableSet
+from datetime import date, time, timedelta
+from decimal import Decimal
+from pathlib import PurePath
 from typing import Any
+from uuid import UUID
 
 from pydantic import BaseModel
 
@@ -19,7 +22,9 @@ from ..errors import Unencodable
 
 #: Begins the label of a new object.
 _NEW = "\n"
-_IMMUTABLE = str | int | float | bytes | date | None
+#: The source of an object that is a constant of the application.
+_CONSTANT = "\t"
+_IMMUTABLE = str | int | float | bytes | date | time | timedelta | Decimal | UUID | PurePath | None
 #: The mutable sequences.
 LISTS = (list, collections.deque)
 _SCALARS = frozenset({str, int, float, bool, type(None)})
@@ -47,10 +52,20 @@ def all_parts_of(value: Any) -> dict[Any, Any]:
     return {} if isinstance(value, type) else parts_of(value) or {}
 
 
+def is_mutable(container: object) -> bool:
+    """Whether a container is neither a tuple nor frozen."""
+    if isinstance(container, BaseModel):
+        return not type(container).model_config.get("frozen")
+    kind = type(container)
+    return not isinstance(container, tuple) and not getattr(
+        getattr(kind, "__dataclass_params__", None), "frozen", False
+    )
+
+
 def is_foreign(value: object) -> bool:
     """Whether a value is a mutable mapping or set that is no dict or set. It may be a store, and so is shared."""
-    is_mutable = isinstance(value, MutableMapping | MutableSet)
-    return is_mutable and parts_of(value) is None and _converters.find(type(value)) is None
+    is_collection = isinstance(value, MutableMapping | MutableSet)
+    return is_collection and parts_of(value) is None and _converters.find(type(value)) is None
 
 
 def _is_leaf(value: object) -> bool:
@@ -86,16 +101,20 @@ def _unrecorded(container: object) -> dict[str, Any]:
 
 
 def _walk(
-    value: object, path: str, leaves: dict[str, object] | None = None, ancestors: tuple[int, ...] = ()
+    value: object,
+    path: str,
+    leaves: dict[str, object] | None = None,
+    shared: Collection[int] = (),
+    ancestors: tuple[int, ...] = (),
 ) -> Iterator[tuple[str, object]]:
-    if (parts := parts_of(value)) is None:
-        if leaves is not None and _is_leaf(value):
+    if id(value) in shared or (parts := parts_of(value)) is None:
+        if leaves is not None and (id(value) in shared or _is_leaf(value)):
             leaves[path] = value
     elif id(value) not in ancestors:
         yield path, value
         for key, item in parts.items():
             if type(item) not in _SCALARS:
-                yield from _walk(item, f"{path}/{key!r}", leaves, (*ancestors, id(value)))
+                yield from _walk(item, f"{path}/{key!r}", leaves, shared, (*ancestors, id(value)))
 
 
 def containers_of(members: dict[Any, Any]) -> list[object]:
@@ -106,9 +125,12 @@ def containers_of(members: dict[Any, Any]) -> list[object]:
 class Aliases:
     """The containers in a context before a call, by their paths."""
 
-    def __init__(self, members: dict[str, Any]) -> None:
-        self._leaves: dict[str, object] = {}
-        self._objects = {path: each for name, item in members.items() for path, each in _walk(item, name, self._leaves)}
+    def __init__(
+        self, members: dict[str, Any], shared: Collection[int] = (), constants: Callable[[], list[object]] = list
+    ) -> None:
+        """`shared` has the IDs of objects that outlive the run, and `constants` finds the frozen ones."""
+        self._shared, self._constants, self._leaves = shared, functools.cache(constants), dict[str, object]()
+        self._objects = dict(each for name, item in members.items() for each in _walk(item, name, self._leaves, shared))
         self._new: dict[str, object] = {}
 
     def at(self, path: str) -> object:
@@ -122,9 +144,9 @@ class Aliases:
     def counterparts(self, other: "Aliases") -> dict[int, object]:
         """Returns the containers of a copy, by the IDs of these. Unrelated objects may share a tuple."""
         return {
-            id(each): other.at(path)
+            id(each): own
             for path, each in self._objects.items()
-            if not isinstance(each, tuple) and other.at(path) is not None
+            if not isinstance(each, tuple) and (own := other.at(path)) is not None and own is not each
         }
 
     def holds(self, path: str, value: object) -> bool:
@@ -138,8 +160,8 @@ class Aliases:
         }
 
     def foreign(self) -> dict[str, object]:
-        """Returns the shared mappings and sets, by path."""
-        return {path: each for path, each in self._leaves.items() if is_foreign(each)}
+        """Returns the shared parts, by path."""
+        return {path: each for path, each in self._leaves.items() if id(each) in self._shared or is_foreign(each)}
 
     def removed(self, name: str, base: object, reachable: set[int]) -> Iterator[tuple[str, object, object]]:
         """Yields the outermost containers that a member has lost, with their paths and their values in `base`."""
@@ -159,7 +181,7 @@ class Aliases:
         known = self.identities()
         return {
             f"{path}/{key}": item
-            for path, each in _walk(value, name)
+            for path, each in _walk(value, name, None, self._shared)
             if dataclasses.is_dataclass(each) and id(each) not in known
             for key, item in _unrecorded(each).items()
             if not isinstance(getattr(type(each), key, None), functools.cached_property)
@@ -171,18 +193,24 @@ class Aliases:
         A new object has None if it has replaced another, and a label if it is in several places.
         """
         leaves = {name: dict[str, object]() for name in members}
-        places = [(name, *each) for name, item in members.items() for each in _walk(item, name, leaves[name])]
+        places = [
+            (name, *each) for name, item in members.items() for each in _walk(item, name, leaves[name], self._shared)
+        ]
         counts = collections.Counter(id(each) for _, _, each in places if not isinstance(each, tuple))
         sources = {id(each): f"{_NEW}{path}" for _, path, each in places if counts[id(each)] > 1}
-        sources |= {id(each): path for path, each in self._objects.items()}
+        known = {id(each): path for path, each in self._objects.items()}
+        if any(id(each) not in known and not is_mutable(each) and not isinstance(each, tuple) for *_, each in places):
+            sources |= {id(each): _CONSTANT for each in self._constants()}
+        sources |= known
         moves: dict[str, dict[str, str | None]] = {name: {} for name in members}
         for name, path, each in places:
             if self._objects.get(path) is not each and (path in self._objects or id(each) in sources):
                 moves[name][path] = sources.get(id(each))
         origins = {id(each): path for path, each in self._leaves.items()}
         for name, own in leaves.items():
-            moved = (path for path, each in own.items() if id(each) in origins and self._leaves.get(path) is not each)
-            moves[name] |= {path: origins[id(own[path])] for path in moved}
+            moves[name] |= {
+                path: origins.get(id(each)) for path, each in own.items() if self._leaves.get(path) is not each
+            }
         for path, each in self._leaves.items():
             for name in members:
                 if (path == name or path.startswith(f"{name}/")) and leaves[name].get(path) is not each:
@@ -195,13 +223,21 @@ class Aliases:
         if (leaf := self._leaves.get(source)) is not None:
             if isinstance(leaf, bytearray) and isinstance(new, bytes | bytearray):
                 leaf[:] = new
-            if is_foreign(leaf) or has_same_json(leaf, new):
+            if id(leaf) in self._shared or is_foreign(leaf) or has_same_json(leaf, new):
                 return leaf
+        if source == _CONSTANT:
+            # A deploy may have edited it.
+            return next((each for each in self._constants() if type(each) is type(new) and each == new), new)
         if (parts := parts_of(new)) is None:
             return new
         parts = {key: self.restore(f"{path}/{key!r}", item, moves) for key, item in parts.items()}
         old = self._new.setdefault(source, new) if source and source.startswith(_NEW) else self._objects.get(source)
-        return fill(old if isinstance(old, type(new)) else new, parts, new)
+        if not isinstance(old, type(new)):
+            return fill(new, parts, new)
+        if is_mutable(old) or isinstance(old, tuple):
+            return fill(old, parts, new)
+        # A frozen object may be a constant, which a replay must not rewind.
+        return old if has_same_json(old, new := fill(new, parts, new)) else new
 
 
 def _with_own_elements(source: Any, target: set[Any]) -> list[Any]:
@@ -235,8 +271,8 @@ def fill(target: Any, parts: dict[Any, Any], source: Any) -> Any:
 
 
 def copied(value: Any, memo: dict[int, Any]) -> Any:
-    """Copies a value deeply, but shares what has no JSON, such as a client in a model's private attribute."""
-    if isinstance(value, _IMMUTABLE) or id(value) in memo:
+    """Copies a value deeply, but shares what cannot change or has no JSON, such as a client."""
+    if isinstance(value, _IMMUTABLE) or type(value) is frozenset or id(value) in memo:
         return memo.get(id(value), value)
     if (parts := parts_of(value)) is None:
         try:
@@ -245,7 +281,9 @@ def copied(value: Any, memo: dict[int, Any]) -> Any:
         except (Unencodable, TypeError):
             return value
     own = memo[id(value)] = value if isinstance(value, tuple) else copy.copy(value)
-    memo[id(value)] = fill(own, {key: copied(item, memo) for key, item in parts.items()}, value)
+    copies = {key: copied(item, memo) for key, item in parts.items()}
+    is_constant = not is_mutable(value) and all(copies[key] is item for key, item in parts.items())
+    memo[id(value)] = value if is_constant else fill(own, copies, value)
     return memo[id(value)]
 
 

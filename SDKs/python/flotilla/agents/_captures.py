@@ -75,5 +75,6 @@ def watching_captures(tool: str, function: object, context: object) -> Iterator[
             if before[owner].get(name, data) != data:
                 warn(
                     f"variable '{name}'{owner} has changed while tool '{tool}' ran, and a replay lacks what a tool "
-                    "changes; keep it in the agent's context, or give the tool inline=True"
+                    "changes; keep it in the agent's context and change it through the tool's argument for that, "
+                    "or give the tool inline=True"
                 )

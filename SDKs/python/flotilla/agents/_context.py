@@ -25,7 +25,7 @@ from .._execution import required
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, containers_of, is_foreign
 from ._bases import lost_path, note_change, on_current_base, relative_to, undone
-from ._globals import global_members
+from ._globals import constants, global_members, global_objects
 from ._held_objects import check_rows, warn_of_holders
 from ._helpers import rebound, refers_to, release_copies
 from ._members import all_members, assign, copy_of, encoded_members, is_client, public_members
@@ -131,6 +131,7 @@ class Changes:
         members = public_members(context)
         #: Those that may outlive the run.
         self._globals = global_members(context, members) | {k: v for k, v in members.items() if is_foreign(v)}
+        self._shared = global_objects(context)
         self._context, self._names = context, list(self._encoded(members))
         self._base, self._aliases = self._copy(context), self._aliases_of(context)
         # The entry keeps the context alive, so that its ID stays unique.
@@ -143,11 +144,11 @@ class Changes:
         return encoded_members({k: v for k, v in members.items() if self._globals.get(k, MISSING) is not v})
 
     def _copy(self, context: Any) -> Any:
-        return copy_of(context, self._names, bool(self._globals))
+        return copy_of(context, self._names, bool(self._globals), self._shared)
 
     def _aliases_of(self, context: object) -> Aliases:
         members = public_members(context)
-        return Aliases({name: members.get(name) for name in self._names})
+        return Aliases({name: members.get(name) for name in self._names}, self._shared, lambda: constants(context))
 
     def _rebind(self, own: Any, aliases: Aliases) -> tuple[Any, list[object]]:
         """Returns a copy with the helpers that refer to it, and their originals."""
@@ -304,9 +305,8 @@ class Changes:
             for name, change in changes.items():
                 change |= _changes_of_removed(name, public_members(self._base).get(name), aliases, reachable)
             others = {name: item for name, item in all_members(own).items() if name not in after}
-            warn_of_holders(
-                own, {name: members[name] for name in changes if name in after}, others, aliases.identities()
-            )
+            known = aliases.identities() | set(map(id, containers_of(aliases.foreign())))
+            warn_of_holders(own, {name: members[name] for name in changes if name in after}, others, known)
             return changes
 
         return recorded

@@ -5,10 +5,8 @@ from collections.abc import AsyncIterator, Collection
 from contextvars import ContextVar
 from typing import Any, Literal
 
-from pydantic import BaseModel
-
 from .._execution import required
-from ._aliases import containers_of
+from ._aliases import containers_of, is_mutable
 from ._members import all_members, public_members
 from ._replay import local, settled
 from ._shared_locks import Lock, is_busy, lent, released
@@ -106,16 +104,6 @@ class ContextLock:
 def _is_lock(value: object) -> bool:
     return any(
         kind.__name__ in _LOCKS and kind.__module__.partition(".")[0] in _LOCK_PACKAGES for kind in type(value).__mro__
-    )
-
-
-def is_mutable(container: object) -> bool:
-    """Whether a container is neither a tuple nor frozen."""
-    if isinstance(container, BaseModel):
-        return not type(container).model_config.get("frozen")
-    kind = type(container)
-    return not isinstance(container, tuple) and not getattr(
-        getattr(kind, "__dataclass_params__", None), "frozen", False
     )
 
 

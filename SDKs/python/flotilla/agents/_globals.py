@@ -1,12 +1,19 @@
 """Finds the members of a context that outlive its run, and which a replay must not rewind."""
 
+import contextlib
+import dataclasses
 import functools
+import itertools
 import sys
 import types
 from typing import Any
 
-from ._aliases import parts_of
+from pydantic import BaseModel
+
+from ._aliases import is_mutable, parts_of
 from ._replay import local
+
+_CONSTANTS_MAX = 1_000
 
 
 @functools.lru_cache(maxsize=16)
@@ -29,16 +36,42 @@ def _is_changeable(value: object) -> bool:
     return any(map(_is_changeable, value)) if isinstance(value, tuple) else parts_of(value) is not None
 
 
-def global_members(context: object, members: dict[Any, Any]) -> dict[Any, Any]:
-    """Returns the containers that are variables of the application's modules."""
-    containers = {name: item for name, item in members.items() if _is_changeable(item)}
-    if not containers:
-        return {}
-    package = type(context).__module__.partition(".")[0]
-
-    def variables() -> dict[int, object]:
+def _variables(context: object) -> dict[int, object]:
+    def find() -> dict[int, object]:
         # The table keeps the values alive, so that their IDs stay unique.
         return {id(item): item for each in application_modules(context) for item in list(each.values())}
 
-    known = local(("globals", package), variables)
-    return {name: item for name, item in containers.items() if id(item) in known}
+    return local(("globals", type(context).__module__.partition(".")[0]), find)
+
+
+def global_members(context: object, members: dict[Any, Any]) -> dict[Any, Any]:
+    """Returns the containers that are variables of the application's modules."""
+    return {name: item for name, item in members.items() if _is_changeable(item) and id(item) in _variables(context)}
+
+
+def _is_record(value: object) -> bool:
+    # `isinstance` would evaluate a lazy proxy.
+    return issubclass(kind := type(value), BaseModel) or dataclasses.is_dataclass(kind)
+
+
+def global_objects(context: object) -> dict[int, object]:
+    """Returns the dataclasses and models among those variables by their IDs, which a member may hold at any depth."""
+
+    def find() -> dict[int, object]:
+        return {key: item for key, item in _variables(context).items() if _is_record(item) and is_mutable(item)}
+
+    return {} if context is None else local(("global objects", type(context).__module__.partition(".")[0]), find)
+
+
+def constants(context: object) -> list[object]:
+    """Returns the frozen objects in those variables, in their classes, and at the start of their containers."""
+    found = [item for each in application_modules(context) for item in list(each.values())]
+    for each in [*found]:
+        parts = vars(each) if issubclass(type(each), type) else each
+        # Another thread may change a container meanwhile.
+        with contextlib.suppress(RuntimeError):
+            if type(parts) in (dict, types.MappingProxyType):
+                found += itertools.islice(parts.values(), _CONSTANTS_MAX)
+            elif type(parts) in (list, tuple):
+                found += parts[:_CONSTANTS_MAX]
+    return [each for each in found if _is_record(each) and not is_mutable(each)]

@@ -8,8 +8,7 @@ from typing import Any
 
 from .._encoding import warn
 from ..errors import Unencodable
-from ._aliases import containers_of
-from ._context_locks import is_mutable
+from ._aliases import containers_of, is_mutable
 from ._globals import application_modules
 
 _VISITS_MAX = 20_000

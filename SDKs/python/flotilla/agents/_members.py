@@ -69,14 +69,13 @@ def is_client(context: object) -> bool:
     return "__del__" in members or bool(can_close and parts_of(context) is None)
 
 
-def copy_of(context: Any, names: list[str], has_others: bool = False) -> Any:
-    """Copies a context and the named members. A context that is itself a client is shared."""
-    members = public_members(context)
+def copy_of(context: Any, names: list[str], has_others: bool = False, shared: dict[int, Any] | None = None) -> Any:
+    """Copies a context and the named members, but neither the `shared` objects nor a context that is a client."""
+    members, memo = public_members(context), dict(shared or {})
     if isinstance(context, list | set | collections.deque):
-        return copied(context, {}) if names else context
+        return copied(context, memo) if names else context
     if isinstance(context, tuple):
-        shared: dict[int, Any] = {}
-        items = [copied(item, shared) if name in names else item for name, item in members.items()]
+        items = [copied(item, memo) if name in names else item for name, item in members.items()]
         return tuple.__new__(type(context), items)
     defaults = [name for name, item in vars(type(context)).items() if type(item) in SCALARS]
     has_fields = any(not name.startswith("_") for name in [*inspect.get_annotations(type(context)), *defaults])
@@ -89,7 +88,7 @@ def copy_of(context: Any, names: list[str], has_others: bool = False) -> Any:
         return context
     if own is context:
         return context
-    memo: dict[int, Any] = {id(context): own}
+    memo[id(context)] = own
     for name in names:
         assign(own, name, copied(members[name], memo))
     # An alias or a bound method would change the original.

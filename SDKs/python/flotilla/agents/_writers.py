@@ -20,8 +20,8 @@ from contextvars import copy_context
 from typing import Any
 
 from .._steps import Step
-from ._aliases import attributes_of, containers_of, parts_of
-from ._context_locks import Access, is_mutable
+from ._aliases import attributes_of, containers_of, is_mutable, parts_of
+from ._context_locks import Access
 from ._helpers import refers_to
 from ._members import all_members, encoded_members, is_client, public_members
 from ._outlines import is_of_application
