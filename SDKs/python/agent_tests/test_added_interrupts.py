@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import types
 import uuid
 
 import pytest
@@ -167,3 +168,9 @@ async def test_a_question_after_a_retry_may_follow_one_of_the_failures_handler()
         await run.retry()
         await deploy(run, lambda: None)
         await run.result()
+
+
+async def test_a_question_keeps_its_answer_if_the_application_is_installed_elsewhere():
+    installed = types.FunctionType(ship.__code__.replace(co_filename="/lib/site-packages/shop.py"), globals())
+    async with deployed({"nodes": {"ship": installed}}, {"nodes": {"ship": ship}}, asking()) as run:
+        assert await run.result() == ["yes"]

@@ -1,5 +1,6 @@
 """Objects of the application's modules inside a context. A tool may compare them with `is`."""
 
+import collections
 import dataclasses
 import uuid
 from typing import Any, ClassVar
@@ -120,4 +121,44 @@ async def test_a_modules_object_does_not_fill_the_one_that_it_replaces(caplog):
 
     ask = asker("pydantic-ai", act, 1)
     assert await result_of(shop) == [5, 0]
+    caplog.clear()
+
+
+@dataclasses.dataclass(frozen=True)
+class Limit:
+    cents: int = dataclasses.field(compare=False)
+
+
+@dataclasses.dataclass(frozen=True)
+class Cart:
+    items: list[str]
+
+
+LOW, HIGH, EMPTY = Limit(10), Limit(1_000), Cart([])
+
+
+async def test_an_assigned_constant_is_told_from_an_equal_one_and_a_mutable_one_is_copied(caplog):
+    async def act(deps, _):
+        deps.user.held = [HIGH, EMPTY]
+
+    async def shop(_):
+        await ask(deps := Deps(User()))
+        return [deps.user.held[0] is HIGH, deps.user.held[1] is EMPTY]
+
+    ask = asker("pydantic-ai", act, 1)
+    assert await result_of(shop) == [True, False]
+    caplog.clear()
+
+
+async def test_the_change_of_a_store_inside_a_member_does_not_record_that_store(caplog):
+    async def act(deps, _):
+        deps.user.held["key"] = "value"
+
+    @flotilla.workflow
+    async def shop() -> None:
+        await ask(Deps(User(collections.UserDict(large="x" * 5_000_000))))
+
+    ask = asker("pydantic-ai", act, 1)
+    async with flotilla.Node([shop], memory=True) as node:
+        await (await node.start(shop)).result(timeout=30)
     caplog.clear()

@@ -126,7 +126,7 @@ class Aliases:
     """The containers in a context before a call, by their paths."""
 
     def __init__(
-        self, members: dict[str, Any], shared: Collection[int] = (), constants: Callable[[], list[object]] = list
+        self, members: dict[str, Any], shared: Collection[int] = (), constants: Callable[[], dict[int, object]] = dict
     ) -> None:
         """`shared` has the IDs of objects that outlive the run, and `constants` finds the frozen ones."""
         self._shared, self._constants, self._leaves = shared, functools.cache(constants), dict[str, object]()
@@ -187,6 +187,14 @@ class Aliases:
             if not isinstance(getattr(type(each), key, None), functools.cached_property)
         }
 
+    @functools.cached_property
+    def _paths(self) -> dict[int, str]:
+        return {id(each): path for path, each in (self._objects | self._leaves).items()}
+
+    def _is_constant(self, value: object) -> bool:
+        is_frozen = not (is_mutable(value) or isinstance(value, tuple))
+        return is_frozen and id(value) in self._constants() and is_constant(value)
+
     def moves(self, members: dict[str, Any]) -> dict[str, dict[str, str | None]]:
         """Returns for each member the former path of each object that has moved.
 
@@ -197,19 +205,15 @@ class Aliases:
             (name, *each) for name, item in members.items() for each in _walk(item, name, leaves[name], self._shared)
         ]
         counts = collections.Counter(id(each) for _, _, each in places if not isinstance(each, tuple))
-        sources = {id(each): f"{_NEW}{path}" for _, path, each in places if counts[id(each)] > 1}
-        known = {id(each): path for path, each in self._objects.items()}
-        if any(id(each) not in known and not is_mutable(each) and not isinstance(each, tuple) for *_, each in places):
-            sources |= {id(each): _CONSTANT for each in self._constants()}
-        sources |= known
+        labels = {id(each): f"{_NEW}{path}" for _, path, each in places if counts[id(each)] > 1}
         moves: dict[str, dict[str, str | None]] = {name: {} for name in members}
         for name, path, each in places:
-            if self._objects.get(path) is not each and (path in self._objects or id(each) in sources):
-                moves[name][path] = sources.get(id(each))
-        origins = {id(each): path for path, each in self._leaves.items()}
+            source = self._paths.get(id(each)) or (_CONSTANT if self._is_constant(each) else labels.get(id(each)))
+            if self._objects.get(path) is not each and (path in self._objects or source):
+                moves[name][path] = source
         for name, own in leaves.items():
             moves[name] |= {
-                path: origins.get(id(each)) for path, each in own.items() if self._leaves.get(path) is not each
+                path: self._paths.get(id(each)) for path, each in own.items() if self._leaves.get(path) is not each
             }
         for path, each in self._leaves.items():
             for name in members:
@@ -227,7 +231,8 @@ class Aliases:
                 return leaf
         if source == _CONSTANT:
             # A deploy may have edited it.
-            return next((each for each in self._constants() if type(each) is type(new) and each == new), new)
+            equal = (each for each in self._constants().values() if type(each) is type(new) and each == new)
+            return next((each for each in equal if has_same_json(each, new)), new)
         if (parts := parts_of(new)) is None:
             return new
         parts = {key: self.restore(f"{path}/{key!r}", item, moves) for key, item in parts.items()}
@@ -282,9 +287,14 @@ def copied(value: Any, memo: dict[int, Any]) -> Any:
             return value
     own = memo[id(value)] = value if isinstance(value, tuple) else copy.copy(value)
     copies = {key: copied(item, memo) for key, item in parts.items()}
-    is_constant = not is_mutable(value) and all(copies[key] is item for key, item in parts.items())
-    memo[id(value)] = value if is_constant else fill(own, copies, value)
+    is_same = not is_mutable(value) and all(copies[key] is item for key, item in parts.items())
+    memo[id(value)] = value if is_same else fill(own, copies, value)
     return memo[id(value)]
+
+
+def is_constant(container: object) -> bool:
+    """Whether a container and all its parts are immutable."""
+    return not is_mutable(container) and copied(container, {}) is container
 
 
 def first_difference(given: Any, restored: Any, path: str) -> str | None:

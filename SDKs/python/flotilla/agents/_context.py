@@ -113,11 +113,11 @@ def _check_losses(name: str, value: object, back: object, aliases: Aliases) -> N
 
 def _changes_of_removed(name: str, base: object, aliases: Aliases, reachable: set[int]) -> dict[str, Any]:
     """A tool may take a job from a queue and mark it as done, while the workflow holds that job."""
-    found = {}
+    found, kept = {}, aliases.identities(with_leaves=True)
     for path, before, value in aliases.removed(name, base, reachable):
         if not is_equal(before, value):
             try:
-                from_classes(plain := with_classes(value, aliases.identities(with_leaves=True)))
+                from_classes(plain := with_classes(value, kept))
                 found[path] = [plain, aliases.moves({path: value})[path]]
             except (ValueError, TypeError, Unencodable):
                 warn(f"a tool has changed and removed {path} of its context, and the workflow's object lacks that")
@@ -287,6 +287,10 @@ class Changes:
                 if is_shared and isinstance(getattr(type(own), str(name), None), functools.cached_property):
                     continue
                 is_changed = before.get(name) != after.get(name) or (name in after and exact[name] != exact_data(value))
+                if is_changed and name in before and name in after and aliases.foreign():
+                    # The base has the same shared parts, whose changes are not recorded.
+                    base = public_members(self._base)[name]
+                    is_changed = encode(base) != after[name] or exact_data(base) != exact_data(value)
                 if is_changed or (is_shared and given.get(name) is not members.get(name)):
                     changes[name] = describe(name, value, after.get(name), moves.get(name))
                 elif moves.get(name) or (name in after and name in _set_fields(own) - were_set):

@@ -10,7 +10,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from ._aliases import is_mutable, parts_of
+from ._aliases import is_constant, is_mutable, parts_of
 from ._replay import local
 
 _CONSTANTS_MAX = 1_000
@@ -58,12 +58,12 @@ def global_objects(context: object) -> dict[int, object]:
     """Returns the dataclasses and models among those variables by their IDs, which a member may hold at any depth."""
 
     def find() -> dict[int, object]:
-        return {key: item for key, item in _variables(context).items() if _is_record(item) and is_mutable(item)}
+        return {key: item for key, item in _variables(context).items() if _is_record(item) and not is_constant(item)}
 
     return {} if context is None else local(("global objects", type(context).__module__.partition(".")[0]), find)
 
 
-def constants(context: object) -> list[object]:
+def constants(context: object) -> dict[int, object]:
     """Returns the frozen objects in those variables, in their classes, and at the start of their containers."""
     found = [item for each in application_modules(context) for item in list(each.values())]
     for each in [*found]:
@@ -74,4 +74,4 @@ def constants(context: object) -> list[object]:
                 found += itertools.islice(parts.values(), _CONSTANTS_MAX)
             elif type(parts) in (list, tuple):
                 found += parts[:_CONSTANTS_MAX]
-    return [each for each in found if _is_record(each) and not is_mutable(each)]
+    return {id(each): each for each in found if _is_record(each) and not is_mutable(each)}

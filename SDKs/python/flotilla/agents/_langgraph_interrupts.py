@@ -9,6 +9,7 @@ import dis
 import functools
 import itertools
 import re
+import sys
 import traceback
 import types
 from collections.abc import Iterable
@@ -20,7 +21,6 @@ from langgraph.errors import GraphInterrupt
 from langgraph.types import Interrupt
 
 from .._execution import required
-from .._failures import SDK_FOLDER
 from ._approvals import record_answer
 from ._calls import refuse
 from ._decisions import decisions
@@ -29,8 +29,8 @@ from ._langgraph_sends import Branches
 from ._replay import digest, is_undone, local, retried_failures
 
 _FRAMES_MAX = 4
-#: Matches the files whose functions an upgrade may rename.
-_LIBRARIES = f"-packages/|^{re.escape(SDK_FOLDER)}"
+#: The prefixes of the packages whose functions an upgrade may rename, besides Python's own.
+_LIBRARIES = ("langgraph", "langchain", "langsmith", "flotilla")
 
 
 def _reviewed(value: object) -> str | None:
@@ -59,11 +59,17 @@ def _calls(caller: types.CodeType, name: str) -> int:
     return sum(each.argval == name and "LOAD" in each.opname for each in dis.get_instructions(caller))
 
 
+def _is_of_library(frame: types.FrameType) -> bool:
+    package = str(frame.f_globals.get("__name__")).partition(".")[0]
+    return package in sys.stdlib_module_names or package.startswith(_LIBRARIES)
+
+
 def _source(task: Any, raised: GraphInterrupt) -> list[str]:
     """Stands for the code that asks: for its nodes and innermost functions, and for how often each calls the next."""
-    stack = [frame.f_code for frame, _ in traceback.walk_tb(raised.__traceback__)][-_FRAMES_MAX:]
+    frames = [frame for frame, _ in traceback.walk_tb(raised.__traceback__)][-_FRAMES_MAX:]
+    stack = [each.f_code for each in frames]
     nodes = re.findall(r"([^|:]+):", task.config["configurable"].get("checkpoint_ns", ""))
-    own = [each.co_name for each in stack if not re.search(_LIBRARIES, each.co_filename)]
+    own = [each.f_code.co_name for each in frames if not _is_of_library(each)]
     calls = [(each.co_name, _calls(each, callee.co_name)) for each, callee in itertools.pairwise(stack)]
     return [digest([task.name, nodes, own]), digest(calls)]
 
