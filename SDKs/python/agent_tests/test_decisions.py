@@ -19,7 +19,7 @@ from flotilla import langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer
 from flotilla.pydantic_ai import Durability, ToolOptions
 from model_server import ModelServer, call_of
-from shops import SHOPS, Ask, events_of, reason_for_pause, started
+from shops import SHOPS, Ask, events_of, evict, reason_for_pause, started
 
 pytestmark = pytest.mark.flotilla
 each_framework = pytest.mark.parametrize("name", SHOPS)
@@ -68,7 +68,7 @@ async def deployed(old: Ask, new: Ask, verdict: object = None, script: str = "pa
             if verdict is not None:
                 await answer_first(run, verdict)
             await run.checkpoint("answered")
-        await run.pause()
+        await evict(run)
         code = new
         await run.resume()
         await run.signal("next", None)
