@@ -242,6 +242,35 @@ async def test_a_tool_reads_the_attributes_of_a_deques_subclass():
 
 
 def test_an_undo_reaches_the_list_in_a_named_tuple():
-    before, after, current = (Outcomes(good, collections.deque()) for good in ([], ["a"], ["a"]))
+    before, after, current = (Outcomes(names, collections.deque()) for names in ([], ["a"], ["a"]))
     assert undone("outcomes", before, after, current, []) is current
     assert current.good == []
+
+
+class Money:
+    def __init__(self, cents):
+        self.cents = cents
+
+    def __eq__(self, other):
+        return vars(self) == vars(other)
+
+    __hash__ = None
+
+
+class Wallet(NamedTuple):
+    money: Money
+
+
+async def test_the_log_names_a_change_that_a_context_cannot_take_because_it_is_a_tuple(caplog):
+    async def act(wallet, _):
+        wallet.money.cents += 1
+
+    async def shop(_):
+        await ask(Wallet(Money(1)))
+
+    flotilla.converter(Money, encode=lambda each: each.cents, decode=Money)
+    ask = asker("pydantic-ai", act, 1)
+    _encoding.warn.cache_clear()
+    await result_of(shop)
+    assert "is a tuple, so it lacks" in caplog.text
+    caplog.clear()

@@ -372,6 +372,8 @@ class Changes:
             if "isLast" in changes[name]:
                 assign(self._context, name, MISSING)
             assign(self._context, name, merged := plan())
+            if isinstance(self._context, tuple) and merged is not current.get(name):
+                warn(f"an agent's context is a tuple, so it lacks a tool's change of {name!r}; use a dataclass")
             note_change(merged, changes[name])
             self._versions[name] += 1
             if "isSet" in changes[name]:
