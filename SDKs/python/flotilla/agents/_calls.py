@@ -30,7 +30,8 @@ from ..errors import (
 from ._agent_runs import UNRECORDED, interrupted, noting, origin, owner, proceed, run_tool, unrepeated
 from ._approvals import withdrawable
 from ._captures import watching_captures
-from ._context import Changes, lost, own_context
+from ._context import Changes
+from ._context_copies import ContextCopy, lost
 from ._context_locks import access, await_writers, behind_writers, leave_places, lock_holders, lock_of, takes_turns
 from ._decisions import decisions, loss_of, lost_argument
 from ._equal_requests import check_captures
@@ -265,9 +266,9 @@ async def _record(
                     warn(f"step '{name}' {event}, and has lost its changes to {sorted(changed)} of its context")
 
         nonlocal latest
-        latest = recorded = changes.begin()
+        latest = recorded = (own := ContextCopy(changes)).changes
         try:
-            with watching_tasks(name, functools.partial(changes.outline_of, own_context.get())):
+            with watching_tasks(name, own.outline):
                 result = well_formed(await _unless_refused(body))
         except asyncio.CancelledError:
             warn_of_loss("was interrupted")
