@@ -46,7 +46,8 @@ class Deps:
 
 Plan.TRIAL = Plan("trial")
 FREE, PLANS, REGIONS, MAIN = Plan("free"), {"pro": Plan("pro")}, [Region(name="eu")], Warehouse()
-CONSTANTS = [lambda: FREE, lambda: PLANS["pro"], lambda: Plan.TRIAL, lambda: REGIONS[0]]
+CATALOG = {number: Plan(f"plan {number}") for number in range(2_000)}
+CONSTANTS = [lambda: FREE, lambda: PLANS["pro"], lambda: Plan.TRIAL, lambda: REGIONS[0], lambda: CATALOG[1_999]]
 
 
 @pytest.mark.parametrize("constant", [*CONSTANTS, lambda: MAIN])

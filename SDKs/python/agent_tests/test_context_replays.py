@@ -1,6 +1,7 @@
 """The recorded changes of a context, after an operator's retry or a deploy."""
 
 import asyncio
+import collections
 import dataclasses
 import uuid
 
@@ -130,15 +131,17 @@ async def test_a_replay_keeps_an_added_key_of_a_changed_member_and_warns_of_an_e
     caplog.clear()
 
 
-@pytest.mark.parametrize("spends", [False, True])
-async def test_a_retry_keeps_a_redone_append_to_a_shared_member_and_pauses_for_a_redone_sum(spends, server, caplog):
+@pytest.mark.parametrize(("spends", "kind"), [(False, list), (False, collections.deque), (True, list)])
+async def test_a_retry_keeps_a_redone_append_to_a_shared_member_and_pauses_for_a_redone_sum(
+    spends, kind, server, caplog
+):
     async def pay(ctx: RunContext[dict]) -> None:
         ctx.deps["shared"]["paid"].append(ctx.deps["name"])
         ctx.deps["shared"]["left"] -= 10 * spends
 
     @flotilla.workflow
     async def batch() -> list[str]:
-        shared, failures = {"paid": [], "left": 20}, []
+        shared, failures = {"paid": kind(), "left": 20}, []
         for name in "ann", "bob":
             try:
                 await agent.run(f"pay {name}", deps={"name": name, "shared": shared})
@@ -146,7 +149,7 @@ async def test_a_retry_keeps_a_redone_append_to_a_shared_member_and_pauses_for_a
                 failures.append(failure)
         if failures:
             raise failures[0]
-        return shared["paid"]
+        return [*shared["paid"]]
 
     agent, server.failures = typed.shop(tools=[pay]), [(401, {})]
     async with asyncio.timeout(30), flotilla.Node([batch], memory=True) as node:
@@ -208,7 +211,8 @@ async def test_a_replay_keeps_a_drawn_id_and_does_not_append_again_to_a_list_tha
     caplog.clear()
 
 
-async def test_a_retry_takes_the_failed_attempts_keys_and_items_out_of_members_that_a_later_call_has_changed():
+@pytest.mark.parametrize("kind", [list, collections.deque])
+async def test_a_retry_takes_the_failed_attempts_keys_and_items_out_of_members_that_a_later_call_has_changed(kind):
     def pay(name, account):
         account["notes"][name] = account["notes"].get(name, 0) + 1
         account["log"].append(name)
@@ -217,8 +221,8 @@ async def test_a_retry_takes_the_failed_attempts_keys_and_items_out_of_members_t
 
     @flotilla.workflow
     async def payments() -> dict:
-        await ask(account := {"notes": {}, "log": []})
-        return account
+        await ask(account := {"notes": {}, "log": kind()})
+        return account | {"log": [*account["log"]]}
 
     ask, down = shop("pydantic-ai", pay, "ab"), {"a"}
     async with asyncio.timeout(30), flotilla.Node([payments], memory=True) as node:

@@ -4,7 +4,10 @@ A record has the whole changed member. It also has a tree of the parts that the 
 of a dict or an object, a list with the former length of a list that has grown, or the checksum of a replaced value.
 """
 
+import copy
+import itertools
 import zlib
+from collections.abc import Iterable
 from decimal import Decimal
 from typing import Any
 
@@ -33,8 +36,12 @@ def _keyed(first: object, second: object) -> tuple[dict[Any, Any], dict[Any, Any
     return parts, parts_of(second) or {}
 
 
+def _start(items: Iterable[object], count: int) -> list[object]:
+    return [*itertools.islice(items, count)]
+
+
 def _touched(base: object, new: object) -> object:
-    if isinstance(base, list) and isinstance(new, list) and is_unchanged(base, new[: len(base)]):
+    if isinstance(base, LISTS) and isinstance(new, LISTS) and is_unchanged([*base], _start(new, len(base))):
         return [len(base)]
     if (both := _keyed(base, new)) is None:
         return _checksum(base)
@@ -53,8 +60,9 @@ def _filled(target: Any, parts: dict[Any, Any]) -> Any:
 
 def _rebased(path: str, base: Any, new: Any, touched: Any, replaced: list[str]) -> Any:
     """Returns `base` with only the tool's changes. `replaced` gets the paths of the values that those overwrite."""
-    if isinstance(touched, list) and isinstance(base, list) and isinstance(new, list):
-        return base + new[touched[0] :]
+    if isinstance(touched, list) and isinstance(base, LISTS) and isinstance(new, LISTS):
+        # A deque of the workflow may have a limit.
+        return fill(copy.copy(base), dict(enumerate([*base, *[*new][touched[0] :]])), base)
     if not isinstance(touched, dict) or (both := _keyed(base, new)) is None:
         replaced += [] if touched == _checksum(base) else [path]
         return new
@@ -70,8 +78,10 @@ def _completed(path: str, base: Any, new: Any, touched: Any, replaced: list[str]
     if touched is None and new is MISSING:
         return base
     if (both := _keyed(base, new)) is None or not isinstance(touched, dict | None):
-        seen = new[: touched[0]] if isinstance(touched, list) else new
-        is_same = touched == _checksum(base) if isinstance(touched, int) else is_unchanged(base, seen)
+        if isinstance(touched, list):
+            is_same = isinstance(base, LISTS) and is_unchanged([*base], _start(new, touched[0]))
+        else:
+            is_same = touched == _checksum(base) if isinstance(touched, int) else is_unchanged(base, new)
         replaced += [] if is_same else [path]
         return new
     # A key that is missing may have become another one, such as a random ID.
@@ -142,10 +152,11 @@ def undone(path: str, before: Any, after: Any, current: Any, doubts: list[str]) 
     if all(isinstance(each, tuple) and len(each) == len(before) for each in (before, after, current)):
         triples = enumerate(zip(before, after, current, strict=True))
         return fill(current, {index: undone(f"{path}/{index}", *each, doubts) for index, each in triples}, current)
-    are_lists = all(isinstance(each, list) for each in (before, after, current))
-    if are_lists and is_equal(after[: len(before)], before) and is_equal(current[: len(after)], after):
-        del current[len(before) : len(after)]
-        return current
+    are_lists = all(isinstance(each, LISTS) for each in (before, after, current))
+    if are_lists and all(
+        is_equal(_start(long, len(short)), [*short]) for short, long in [(before, after), (after, current)]
+    ):
+        return fill(current, dict(enumerate(_start(current, len(before)) + [*current][len(after) :])), current)
     if all(isinstance(each, set) for each in (before, after, current)):
         return fill(current, {}, (current - (after - before)) | (before - after))
     if is_unchanged(after, current):

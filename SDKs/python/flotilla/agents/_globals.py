@@ -3,17 +3,15 @@
 import contextlib
 import dataclasses
 import functools
-import itertools
 import sys
 import types
+from collections.abc import Collection
 from typing import Any
 
 from pydantic import BaseModel
 
 from ._aliases import is_constant, is_mutable, parts_of
 from ._replay import local
-
-_CONSTANTS_MAX = 1_000
 
 
 @functools.lru_cache(maxsize=16)
@@ -49,29 +47,29 @@ def global_members(context: object, members: dict[Any, Any]) -> dict[Any, Any]:
     return {name: item for name, item in members.items() if _is_changeable(item) and id(item) in _variables(context)}
 
 
-def _is_record(value: object) -> bool:
-    # `isinstance` would evaluate a lazy proxy.
-    return issubclass(kind := type(value), BaseModel) or dataclasses.is_dataclass(kind)
+def _records(values: Collection[Any]) -> list[object]:
+    """Returns the dataclasses and models. `isinstance` would evaluate a lazy proxy."""
+    kinds = {each for each in set(map(type, values)) if issubclass(each, BaseModel) or dataclasses.is_dataclass(each)}
+    return [each for each in values if type(each) in kinds] if kinds else []
 
 
 def global_objects(context: object) -> dict[int, object]:
     """Returns the dataclasses and models among those variables by their IDs, which a member may hold at any depth."""
 
     def find() -> dict[int, object]:
-        return {key: item for key, item in _variables(context).items() if _is_record(item) and not is_constant(item)}
+        return {id(each): each for each in _records(_variables(context).values()) if not is_constant(each)}
 
     return {} if context is None else local(("global objects", type(context).__module__.partition(".")[0]), find)
 
 
 def constants(context: object) -> dict[int, object]:
-    """Returns the frozen objects in those variables, in their classes, and at the start of their containers."""
-    found = [item for each in application_modules(context) for item in list(each.values())]
-    for each in [*found]:
+    """Returns the frozen objects in those variables, in their classes, and in their containers."""
+    variables = [item for each in application_modules(context) for item in list(each.values())]
+    found = _records(variables)
+    for each in variables:
         parts = vars(each) if issubclass(type(each), type) else each
         # Another thread may change a container meanwhile.
         with contextlib.suppress(RuntimeError):
-            if type(parts) in (dict, types.MappingProxyType):
-                found += itertools.islice(parts.values(), _CONSTANTS_MAX)
-            elif type(parts) in (list, tuple):
-                found += parts[:_CONSTANTS_MAX]
-    return {id(each): each for each in found if _is_record(each) and not is_mutable(each)}
+            if type(parts) in (dict, types.MappingProxyType, list, tuple, set, frozenset):
+                found += _records(parts.values() if hasattr(parts, "values") else parts)
+    return {id(each): each for each in found if not is_mutable(each)}
