@@ -352,6 +352,10 @@ class Execution(WorkflowLoop):
         """Returns the task that is making a call."""
         branch = asyncio.current_task(self)
         if not isinstance(branch, Branch):
+            if branch is not None:
+                raise WorkflowCodeError(
+                    "a task from asyncio.Task or eager_task_factory cannot make workflow calls; use asyncio.create_task"
+                )
             raise WorkflowCodeError("a query handler, a predicate or a callback cannot make workflow calls")
         if self.has_heard:
             self.note_handling(branch)

@@ -94,6 +94,18 @@ async def test_as_completed_over_bare_coroutines_asks_for_tasks() -> None:
         await result_of(careless)
 
 
+async def test_a_task_that_the_loop_has_not_created_asks_for_create_task() -> None:
+    @flotilla.workflow
+    async def careless() -> None:
+        async def work() -> None:
+            await echo(1)
+
+        await asyncio.Task(work())
+
+    with pytest.raises(flotilla.RunFailed, match=r"use asyncio\.create_task"):
+        await result_of(careless)
+
+
 async def wait_on(what: str) -> None:
     await (hang() if what == "step" else asyncio.sleep(1e99) if what == "sleep" else asyncio.Event().wait())
 

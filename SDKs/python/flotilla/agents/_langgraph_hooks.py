@@ -23,6 +23,7 @@ from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.runnables import RunnableWithMessageHistory
 from langchain_core.runnables.config import ensure_config, var_child_runnable_config
 from langchain_core.tracers.context import _configure_hooks, register_configure_hook
+from langgraph._internal import _future
 from langgraph._internal._runnable import RunnableSeq
 from langgraph.errors import GraphBubbleUp, GraphInterrupt
 from langgraph.pregel import Pregel, _algo, _checkpoint, _retry, _runner
@@ -101,6 +102,13 @@ class _Overlay:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._module, name)
+
+
+def _start_task(loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> Any:
+    """From Python 3.12, LangGraph starts tasks eagerly. A workflow needs its own, in one order on all versions."""
+    if isinstance(loop, _loop.WorkflowLoop):
+        return loop.create_task(coroutine, **options)
+    return vars(asyncio)["eager_task_factory"](loop, coroutine, **options)
 
 
 def discard(chunk: object) -> None:
@@ -365,6 +373,7 @@ def install() -> None:
     vars(_retry).update(asyncio=_Overlay(asyncio, sleep=sleep))
     vars(_checkpoint).update(datetime=_Overlay(datetime, now=_now))
     vars(_runner).update(arun_with_retry=run_attempts)
+    vars(_future).update(asyncio=_Overlay(asyncio, eager_task_factory=_start_task))
     # Other stores do I/O, which is refused anyway.
     store = "a replay would find other values in this store; use it in a tool or a step"
     history = "every replay would append to this message history; keep the messages in a list or a Transcript"
