@@ -338,6 +338,69 @@ async def test_such_a_fork_does_not_repeat_an_at_most_once_step_that_the_timeout
     assert charges == ["charge"]
 
 
+@pytest.mark.parametrize("limits", [(1, 60), (60, 1), (1, 1)])
+@pytest.mark.parametrize("before", ["a step", "a child", "a running child"])
+async def test_such_a_fork_restarts_nested_timeouts_and_repeats_no_earlier_work(limits, before):
+    @flotilla.step
+    async def pack() -> None:
+        effects.append("pack")
+
+    @flotilla.step
+    async def ship() -> None:
+        if is_broken:
+            await asyncio.Event().wait()
+        effects.append("ship")
+
+    @flotilla.workflow
+    async def packing() -> None:
+        await pack()
+        if before == "a running child":
+            await proceed.receive()
+
+    @flotilla.workflow
+    async def shipping() -> None:
+        if before == "a running child":
+            await flotilla.start_child(packing, when_parent_ends="abandon")
+        else:
+            await (pack() if before == "a step" else flotilla.child(packing))
+        async with asyncio.timeout(limits[0]), asyncio.timeout(limits[1]):
+            await ship()
+
+    effects, is_broken = [], True
+    async with flotilla.Node([shipping, packing], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(shipping)).result()
+        is_broken = False
+        await (await run.fork("ship")).result(timeout=10)
+    assert effects == ["pack", "ship"]
+
+
+async def test_such_a_fork_warns_of_a_step_that_a_saga_has_undone():
+    @flotilla.step
+    async def note(effect: str) -> None:
+        if is_broken and effect == "ship":
+            await asyncio.Event().wait()
+        effects.append(effect)
+
+    @flotilla.workflow
+    async def shipping() -> None:
+        async with asyncio.timeout(1), flotilla.compensating() as saga:
+            saga.undo(note.options(name="refund"), "refund")
+            await note.options(name="charge")("charge")
+            await note.options(name="ship")("ship")
+
+    effects, is_broken = [], True
+    async with flotilla.Node([shipping], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(shipping)).result()
+        is_broken = False
+        await (fork := await run.fork("ship")).result(timeout=10)
+        assert "from charge#0 on, which its source has undone" in (await fork.describe())["warnings"][0]
+        effects.clear()
+        await (await run.fork("charge")).result(timeout=10)
+    assert effects == ["charge", "ship"]
+
+
 async def test_a_fork_from_a_cancelled_step_keeps_what_has_followed_another_timeout():
     @flotilla.step
     async def ship() -> None:

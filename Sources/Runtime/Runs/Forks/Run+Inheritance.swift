@@ -58,11 +58,11 @@ extension Run {
         else { return nil }
         // The record of a running step's start comes about a second late.
         func start(_ tried: StepAttempts) -> Int64 { min(tried.startedAt, tried.failedAt &- tried.effort.duration) }
-        var (expiry, latest) = (Int64.min, max(start(own), archive?.lastStepAt(before: own.failedAt) ?? .min))
+        var (expiries, latest) = ([Int64](), max(start(own), archive?.lastStepAt(before: own.failedAt) ?? .min))
         func note(_ time: Int64?) { if let time, time < own.failedAt { latest = max(latest, time) } }
         timers.visit { key, timer in
             guard Timer.isTimeout(timer.fingerprint, name: key.name) else { return note(timer.firedAt) }
-            if let time = timer.firedAt, time <= own.failedAt { expiry = max(expiry, time) }
+            if let time = timer.firedAt, time <= own.failedAt { expiries.append(time) }
         }
         steps.visit { if RecordKey(.step, $0).isEffectOrSignal { note($1.recordedAt) } }
         attempts.visit { key, other in
@@ -75,7 +75,8 @@ extension Run {
             note(message.takenAt)
             note(message.reply?.recordedAt)
         }
-        return expiry > latest ? expiry : nil
+        // Nested timeouts may expire together, and the first would cancel the step again.
+        return expiries.filter { $0 > latest }.min()
     }
 
     /// Gives the open timeouts their whole time again, as a retry does. Otherwise they would expire at once.
