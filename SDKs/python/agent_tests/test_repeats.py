@@ -178,11 +178,11 @@ async def test_a_change_of_a_captured_variable_is_reported(name, caplog):
 
 async def test_a_session_in_the_workflows_memory_is_refused():
     async def shop(script):
-        await openai_agents.run(
-            runners.shop(), script, session=openai_agents.session(lambda: agents.SQLiteSession("a"))
-        )
+        memory = openai_agents.session(lambda: stack.enter_context(contextlib.closing(agents.SQLiteSession("a"))))
+        await openai_agents.run(runners.shop(), script, session=memory)
 
-    assert "in memory" in await refusal_of(shop)
+    with contextlib.ExitStack() as stack:
+        assert "in memory" in await refusal_of(shop)
 
 
 @pytest.mark.parametrize("elsewhere", [0, 2])

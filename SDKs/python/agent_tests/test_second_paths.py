@@ -81,9 +81,10 @@ async def test_each_attempt_gets_the_arguments_that_an_approval_policy_has_seen(
 
 async def test_a_wrapped_session_in_memory_is_refused():
     async def ask(_):
-        openai_agents.session(lambda: types.SimpleNamespace(underlying_session=agents.SQLiteSession("ann")))
+        openai_agents.session(lambda: types.SimpleNamespace(underlying_session=memory))
 
-    assert "in memory" in await refusal_of(ask)
+    with contextlib.closing(agents.SQLiteSession("ann")) as memory:
+        assert "in memory" in await refusal_of(ask)
 
 
 async def test_an_at_most_once_tool_cannot_opt_out_of_its_step():

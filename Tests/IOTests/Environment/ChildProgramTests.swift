@@ -169,9 +169,14 @@ import Testing
         #expect(try await shell("read -r _; kill -9 $PPID; exec sleep 1000", input: [10]).signal == SIGKILL)
     }
 
-    @Test("a program that there is not is an error that names it")
+    @Test("a program that there is not is an error that names it", .needsVfork)
     func unknown() async {
         let error = await #expect(throws: ChildProgramError.self) { try await ChildProgram.run(["no-such"], input: []) }
         #expect(error?.message == "no-such cannot be started: No such file or directory")
     }
+}
+
+extension Trait where Self == ConditionTrait {
+    /// The thread sanitizer turns `vfork` into `fork`, so a child cannot report the error of its `exec`.
+    static var needsVfork: Self { .enabled(if: dlsym(nil, "__tsan_init") == nil) }
 }

@@ -149,7 +149,7 @@ import Testing
         #expect(try await shell("exec >&- 2>&-; sleep 0.1; exit 4", Said()).status == 4)
     }
 
-    @Test("a program that is not there is an error, and so is a start that was cancelled before")
+    @Test("a program that is not there is an error, and so is a start that was cancelled before", .needsVfork)
     func missing() async throws {
         await #expect(throws: ChildProgramError.self) {
             try await SupervisedProgram.run(["/no/such/program"], grace: { .zero }, output: { _ in })
