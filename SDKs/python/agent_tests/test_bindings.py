@@ -1,16 +1,19 @@
 """A node runs again, and calls tools of one name that are bound to different customers."""
 
 import collections
+import contextvars
 import dataclasses
 import functools
 
 import pytest
 from langchain.agents import create_agent
+from langchain_core.runnables import RunnableConfig
 from langchain_core.tools import BaseTool
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import Command, RetryPolicy, interrupt
 
 import flotilla
+from flotilla import _encoding
 from flotilla.langgraph import checkpointer, tool
 from shops import result_of
 from test_langgraph import THREAD, chat
@@ -66,6 +69,31 @@ def with_object(name):
     return closure(lambda: customer.name)
 
 
+tenant = contextvars.ContextVar("tenant")
+
+
+def current_tenant():
+    return tenant.get()
+
+
+@kept
+def credit_tenant() -> str:
+    """Credits."""
+    return credited(current_tenant())
+
+
+def with_variable(name):
+    tenant.set(name)
+    return credit_tenant
+
+
+@kept
+def credit_labelled(config: RunnableConfig) -> str:
+    """Credits."""
+    return credited(config["metadata"]["customer"])
+
+
+TEMPLATE = kept(Credit(customer=""))
 DECLARED = {name: kept(Credit(customer=name)) for name in ("ann", "bob", "cy")}
 TOOLS = {
     "text": lambda name: closure(lambda: name),
@@ -74,6 +102,11 @@ TOOLS = {
     "method": lambda name: kept(Account(name).credit),
     "field": lambda name: kept(Credit(customer=name)),
     "module": DECLARED.get,
+    "copy": lambda name: TEMPLATE.model_copy(update={"customer": name}),
+    "deep copy": lambda name: TEMPLATE.model_copy(update={"customer": name}, deep=True),
+    "copy with a function": lambda name: credit_tenant.model_copy(update={"func": Account(name).credit}),
+    "variable": with_variable,
+    "metadata": lambda name: credit_labelled.with_config(metadata={"customer": name}),
 }
 
 
@@ -104,6 +137,19 @@ async def test_a_tool_with_another_binding_cannot_take_the_place_of_a_call(kind)
     with pytest.raises(flotilla.RunFailed, match="pass a customer as an argument"):
         await result_of(resumed(TOOLS[kind], ["ann"], ["bob"]))
     assert ledger == ["ann"]
+
+
+@pytest.mark.parametrize("kind", ["variable", "metadata"])
+async def test_the_log_names_other_surroundings_that_a_remembered_tool_does_not_seem_to_read(kind, caplog):
+    def tool_for(name):
+        if kind == "variable":
+            tenant.set(name)
+        return DECLARED["ann"].with_config(metadata={"customer": name} if kind == "metadata" else {})
+
+    _encoding.warn.cache_clear()
+    assert await result_of(resumed(tool_for, ["ann"], ["bob"])) == "ann"
+    assert f"another {'tenant' if kind == 'variable' else 'customer'!r} than tool 'credit' has got" in caplog.text
+    caplog.clear()
 
 
 @pytest.mark.parametrize("is_inline", [False, True])

@@ -6,7 +6,7 @@ from contextvars import ContextVar
 from ._loop import Branch
 
 #: Whether the current task runs inside a `shield`, so that the end of the execution waits for it.
-is_shielded = ContextVar("is_shielded", default=False)
+is_shielded = ContextVar("flotilla.is_shielded", default=False)
 
 
 class Continuation:

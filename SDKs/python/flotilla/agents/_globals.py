@@ -6,12 +6,15 @@ import functools
 import sys
 import types
 from collections.abc import Collection
+from contextvars import ContextVar
 from typing import Any
 
 from pydantic import BaseModel
 
-from ._aliases import is_constant, is_mutable, parts_of
+from ._aliases import attributes_of, is_constant, is_mutable, parts_of
+from ._outlines import is_of_application
 from ._replay import local
+from ._sources import package_of
 
 
 @functools.lru_cache(maxsize=16)
@@ -28,6 +31,25 @@ def _application_modules(package: str, count: int) -> list[dict[str, Any]]:
 def application_modules(context: object) -> list[dict[str, Any]]:
     """Returns the variables of each module of the application that a context belongs to."""
     return _application_modules(type(context).__module__.partition(".")[0], len(sys.modules))
+
+
+@functools.lru_cache(maxsize=16)
+def _context_variables(package: str, count: int) -> list[ContextVar[Any]]:
+    found = [item for each in _application_modules(package, count) for item in list(each.values())]
+    for each in [*found]:
+        # `isinstance` would evaluate a lazy proxy.
+        kind = each if issubclass(type(each), type) else type(each)
+        # The application's classes may raise anything.
+        with contextlib.suppress(Exception):
+            if is_of_application(kind) or package_of(kind) == package:
+                found += (vars(kind) if kind is each else attributes_of(each)).values()
+    # This package counts as the application's if it is not installed.
+    return [*{each: None for each in found if type(each) is ContextVar and not each.name.startswith("flotilla.")}]
+
+
+def context_variables(function: object) -> list[ContextVar[Any]]:
+    """Returns those of a function's application, in its modules and in their classes and objects."""
+    return _context_variables(package_of(function), len(sys.modules))
 
 
 def _is_changeable(value: object) -> bool:

@@ -22,7 +22,7 @@ from langgraph.runtime import Runtime
 from pydantic import BaseModel
 
 from .._differences import walk
-from ._aliases import parts_of
+from ._aliases import attributes_of, parts_of
 from ._langgraph_inputs import has_messages, words_of
 from ._langgraph_repeats import node_input
 from ._members import all_members, is_client
@@ -30,6 +30,7 @@ from ._outlines import is_opaque
 from ._replay import digest, local
 
 _DEPTH_MAX, _WIDTH_MAX, _VALUES_MAX = 6, 100, 2_000
+_PRESENTATION = ("description", "args_schema", "callbacks", "tags", "verbose", "extras")
 _SINGLE = (str, bytes, numbers.Number, Enum, UUID, date, time, timedelta, PurePath, type(None))
 
 
@@ -94,9 +95,22 @@ class _Description:
         return digest([len(parts), [[self.of(name, depth), self.of(item, depth + 1)] for name, item in sample]])
 
 
-def binding_of(tool: BaseTool) -> str:
+def description_of(value: object) -> str:
     """Returns a digest that holds only within one execution."""
-    return digest(_Description().of(getattr(tool, "coroutine", None) or getattr(tool, "func", None) or tool))
+    return digest(_Description().of(value))
+
+
+def binding_of(tool: BaseTool) -> str:
+    """Describes a tool that workflow code has declared."""
+    return description_of(getattr(tool, "coroutine", None) or getattr(tool, "func", None) or tool)
+
+
+def binding_of_copy(copy: BaseTool, wrapped: BaseTool) -> str:
+    """Describes the fields of a `model_copy` that are not those of the wrapped tool, and that it may act on."""
+    original = attributes_of(wrapped)
+    own = {name: item for name, item in attributes_of(copy).items() if item is not original.get(name)}
+    own = {name: item for name, item in own.items() if name not in _PRESENTATION}
+    return description_of(own) if own else ""
 
 
 def hidden_in(arguments: object) -> str:
@@ -114,4 +128,4 @@ def hidden_in(arguments: object) -> str:
             others += [getattr(part, name) for name in given]
         elif not isinstance(part, _SINGLE) and is_opaque(part):
             others.append(part)
-    return digest(_Description().of(others)) if others else ""
+    return description_of(others) if others else ""

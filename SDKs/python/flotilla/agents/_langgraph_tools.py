@@ -39,7 +39,7 @@ from ._decisions import decisions
 from ._equal_requests import place_of
 from ._events import ApprovalAnswer, ToolCall, with_sorted_sets, without_iterators
 from ._langgraph_arguments import ArgumentCopies, without_message_ids
-from ._langgraph_bindings import binding_of, hidden_in
+from ._langgraph_bindings import binding_of, binding_of_copy, hidden_in
 from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
 from ._langgraph_hooks import discard
@@ -50,6 +50,7 @@ from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_n
 from ._langgraph_results import class_name, dump, load, shown_of
 from ._langgraph_states import GivenState, StateCopies
 from ._langgraph_streams import is_hidden
+from ._langgraph_surroundings import Surroundings
 from ._mcp_errors import check_answered
 from ._members import encoded_members, unchangeable
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
@@ -192,14 +193,18 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         is_remembered = run_of(node) is not None
         binding = hidden_in(_given(self, tool_input)) if is_remembered and not call.call_id else ""
         binding += binding_of(inner) if is_local and is_remembered else ""
+        source, context = _source_of(self), context_of(config, tool_input)
+        surroundings = Surroundings(source, config, context) if is_remembered else None
+        binding += binding_of_copy(self, wrapped) + surroundings.binding if surroundings else ""
         # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.
         identity = digest(
             [visible, injected, None if is_local else id(inner), {} if call.call_id else _own_settings(config)]
         )
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
-
-        source = _source_of(self)
-        closure, context = source if is_local else None, context_of(config, tool_input)
+        closure = source if is_local else None
+        restarts = not (call.call_id or options.at_most_once or options.inline or needs_approval)
+        if surroundings and not restarts:
+            surroundings.warn_of_others(run_of(node), call.name, identity + binding)
 
         async def start() -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
@@ -255,7 +260,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                     detail + binding,
                     call.name,
                     is_direct=not call.call_id,
-                    restarts=not (call.call_id or options.at_most_once or options.inline or needs_approval),
+                    restarts=restarts,
                     on_restart=inputs.forget_result if inputs else lambda: None,
                 )
             if isinstance(outcome, _Denied):
@@ -297,7 +302,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         complete_arguments(named)
         return positional, named
 
-    return extended(inner, "tool", run, ainvoke, arun, _to_args_and_kwargs)
+    wrapped = extended(inner, "tool", run, ainvoke, arun, _to_args_and_kwargs)
+    return wrapped
 
 
 def _direct_call(identity: str, node: Any, context: object) -> DirectCall:
