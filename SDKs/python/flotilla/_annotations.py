@@ -11,6 +11,7 @@ from typing import Any, get_args, get_origin
 
 from ._codec import ANY, Codec
 from ._decoding import Decoder
+from ._signatures import annotations_of
 
 
 async def _async_placeholder() -> None: ...
@@ -55,11 +56,7 @@ class Annotation:
             self._locals = dict(frame.f_locals) if frame else {}
 
     def _written(self) -> object:
-        try:
-            return getattr(self._function, "__annotations__", {}).get(self._name, Any)
-        except NameError:
-            # From Python 3.14 on, reading annotations evaluates them.
-            return None
+        return annotations_of(self._function).get(self._name, Any)
 
     @property
     def decode(self) -> Decoder:
@@ -97,8 +94,7 @@ class Annotation:
         """Raises `TypeError` if the annotation cannot decode."""
         if self._codec is None:
             try:
-                written = getattr(self._function, "__annotations__", {}).get(self._name, Any)
-                holder = types.SimpleNamespace(__annotations__={"value": written})
+                holder = types.SimpleNamespace(__annotations__={"value": self._written()})
                 scope = getattr(self._function, "__globals__", {})
                 hint = typing.get_type_hints(holder, scope, self._locals, include_extras=True)["value"]
             except NameError as error:

@@ -14,6 +14,7 @@ from . import _frames as frames
 from ._annotations import Annotation
 from ._differences import walk
 from ._execution import Execution
+from ._signatures import signature_of
 
 _DISPLAYS = (ast.List, ast.Dict, ast.Set, ast.Tuple, ast.ListComp, ast.DictComp, ast.SetComp)
 
@@ -75,7 +76,7 @@ class ArgumentDefaults:
 
     def __init__(self, function: Callable[..., Any], annotations: Mapping[str, Annotation]) -> None:
         self._annotations = annotations
-        self._parameters = inspect.signature(function).parameters
+        self._parameters = signature_of(function).parameters
         self._values: dict[str, object] = {}
         for name in annotations:
             default = self._parameters[name].default

@@ -12,6 +12,7 @@ from ._annotations import Annotation
 from ._codec import Codec
 from ._decoding import Decoder, decoder
 from ._encoding import encode, members_of
+from ._signatures import signature_of
 
 _VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
@@ -50,7 +51,7 @@ class Arguments:
     def __init__(self, function: Callable[..., Any], owner: str) -> None:
         self._function = function
         self._owner = owner
-        parameters = inspect.signature(function).parameters.values()
+        parameters = signature_of(function).parameters.values()
         named = [each for each in parameters if each.kind not in _VARIADIC]
         self.takes_any_keyword = any(each.kind is each.VAR_KEYWORD for each in parameters)
         self._signature = inspect.Signature(named)
@@ -118,7 +119,7 @@ class Arguments:
         try:
             # A built-in function may have no signature.
             with contextlib.suppress(ValueError):
-                signature = inspect.signature(function)
+                signature = signature_of(function)
                 kinds = {name: each.kind for name, each in signature.parameters.items()}
                 order = [name for name in order if kinds.get(name) is not inspect.Parameter.KEYWORD_ONLY]
                 positional = [name for name, kind in kinds.items() if kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD]

@@ -5,7 +5,6 @@ import contextlib
 import dataclasses
 import enum
 import functools
-import inspect
 import json
 import logging
 import math
@@ -18,6 +17,7 @@ from typing import Any
 from uuid import UUID
 
 from . import _converters, _pydantic
+from ._signatures import signature_of
 from .errors import InvalidInput, Unencodable
 
 #: Seconds, or a `timedelta`.
@@ -131,7 +131,7 @@ encode = encoder()
 
 @functools.lru_cache(maxsize=1_024)
 def _has_init_variables(kind: Any) -> bool:
-    return len(inspect.signature(kind.__post_init__).parameters) > 1
+    return len(signature_of(kind.__post_init__).parameters) > 1
 
 
 def members_of(value: Any) -> dict[str, Any] | None:

@@ -21,6 +21,7 @@ from ._handlers import Handler, register
 from ._interceptors import outgoing
 from ._records import pause_if_ambiguous
 from ._sent_values import encode_in_run
+from ._signatures import signature_of
 from ._typing import JSON, Reply, TypeForm, Value
 from ._workflows import input_parameter
 from .errors import TimedOut, UndecodableInput, WrongState
@@ -43,7 +44,7 @@ def _caller(function: Callable[..., Any], arguments: Arguments | None = None) ->
 
 
 def _is_variadic(function: Callable[..., Any]) -> bool:
-    return any(each.kind is each.VAR_POSITIONAL for each in inspect.signature(function).parameters.values())
+    return any(each.kind is each.VAR_POSITIONAL for each in signature_of(function).parameters.values())
 
 
 class _Request:

@@ -18,6 +18,7 @@ from ._attempts import Attempt, StepContext, current
 from ._decoding import convert, parse
 from ._encoding import log
 from ._fingerprints import outline_of
+from ._signatures import signature_of
 from ._sql_cancellation import Canceller
 from ._steps import Retry, Step
 from .errors import (
@@ -117,7 +118,7 @@ class SqlStep(Step[P, R]):
     ) -> None:
         """`run` takes whether the call is recorded, and its arguments. It adds the first `supplied` ones itself."""
         super().__init__(function, name, retry, False)
-        signature = inspect.signature(function)
+        signature = signature_of(function)
         if len(parameters := list(signature.parameters.values())) < supplied:
             raise TypeError(f"step {self.name} must take the session as its first argument")
         if supplied and parameters[0].name in ("self", "cls"):

@@ -24,6 +24,7 @@ from ._loop import Branch
 from ._nested_keys import noted
 from ._records import patched, sleep
 from ._shield import shield
+from ._signatures import signature_of
 from ._step_hazards import Hazards
 from ._summaries import summarized
 from ._unions import mix_up
@@ -414,7 +415,7 @@ def _misfit(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[st
     """Returns why a function cannot take these arguments, if its signature shows that."""
     try:
         # A decorator may supply arguments of the function that it wraps.
-        signature = inspect.signature(function, follow_wrapped=False)
+        signature = signature_of(function, follow_wrapped=False)
     except Exception:
         return None
     try:

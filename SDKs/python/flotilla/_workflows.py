@@ -37,6 +37,7 @@ from ._execution import Execution, required, running
 from ._logging import logging_execution
 from ._saved_values import UNDECLARED
 from ._sent_values import encode_in_run
+from ._signatures import signature_of
 from ._wrappers import warn_if_wrapped
 from .errors import InvalidInput, UndecodableInput, WrongState
 
@@ -54,7 +55,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 def input_parameter(function: Callable[..., Any], skipping: int = 0) -> str | None:
     """Returns the name of the parameter that takes a function's input, if it has one."""
-    parameters = list(inspect.signature(function).parameters.values())[skipping:]
+    parameters = list(signature_of(function).parameters.values())[skipping:]
     inputs = [each for each in parameters[:1] if each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD)]
     for extra in parameters[len(inputs) :]:
         if extra.default is extra.empty and extra.kind not in (extra.VAR_POSITIONAL, extra.VAR_KEYWORD):
@@ -69,7 +70,7 @@ class Input:
         name = input_parameter(function, skipping)
         self.annotation = Annotation(function, name)
         self.name = name
-        default = inspect.Parameter.empty if name is None else inspect.signature(function).parameters[name].default
+        default = inspect.Parameter.empty if name is None else signature_of(function).parameters[name].default
         self._has_default = default is not inspect.Parameter.empty
         self.hides_none = self._may_hide_none = self._has_default and default is not None
         self.default = default

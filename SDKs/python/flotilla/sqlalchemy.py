@@ -12,6 +12,7 @@ from sqlalchemy.orm import Session
 from sqlalchemy.util import await_only, greenlet_spawn
 
 from ._session_turns import is_shared
+from ._signatures import signature_of
 from ._sql_cancellation import Canceller
 from ._sql_steps import ENDED_BY_STEP, MAX_PAYLOAD, SqlStep, Transaction, call_afresh, transact
 from ._steps import Retry, Step
@@ -48,7 +49,7 @@ def step(
     first argument. It returns to commit, and raises to roll back. `max_payload` must not exceed that of the nodes.
     """
     try:
-        inspect.signature(sessions).bind()
+        signature_of(sessions).bind()
     except TypeError:
         raise TypeError(f"step takes a sessionmaker, as in @step(Session), not {sessions!r}") from None
 

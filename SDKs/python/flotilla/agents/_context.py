@@ -4,8 +4,10 @@ Each attempt gets a copy. Only recorded changes reach the workflow's object, so 
 """
 
 import collections
+import contextlib
 import functools
 import typing
+from collections.abc import Iterator
 from contextvars import ContextVar
 from typing import Any
 
@@ -14,7 +16,7 @@ from pydantic import BaseModel
 from .._decoding import convert, decoder
 from .._encoding import warn
 from .._execution import required
-from ..errors import WrongState
+from ..errors import FlotillaError, Unencodable, WrongState
 from ._aliases import Aliases, is_foreign
 from ._bases import lost_path, note_change, on_current_base, undone
 from ._globals import constants, global_members, global_objects
@@ -44,9 +46,22 @@ def decoded(context: object, name: str, plain: Any) -> Any:
     return convert(decode, plain)
 
 
+@contextlib.contextmanager
+def reading_context() -> Iterator[None]:
+    """Ends the agent if a context cannot be read. A framework would give another error to the model as the tool's."""
+    try:
+        yield
+    except FlotillaError:
+        raise
+    except Exception as problem:
+        cause = f"{type(problem).__name__}: {problem}"
+        raise Unencodable(f"the context of a tool cannot be copied or compared ({cause})") from problem
+
+
 class Changes:
     """One call's view of the public members of a context that have JSON. Others, such as clients, are shared."""
 
+    @reading_context()
     def __init__(self, context: Any) -> None:
         members = public_members(context)
         #: Those that may outlive the run.

@@ -17,7 +17,7 @@ from .._equal_values import SCALARS, lost_behaviour
 from ..errors import Unencodable, WrongState
 from ._aliases import Aliases, attributes_of, containers_of
 from ._bases import relative_to
-from ._context import Changes, decoded, own_context, own_set_fields
+from ._context import Changes, decoded, own_context, own_set_fields, reading_context
 from ._held_objects import check_rows, warn_of_holders
 from ._helpers import rebound, refers_to, release_copies
 from ._members import all_members, assign, encoded_members, is_client, public_members
@@ -100,6 +100,7 @@ def _changes_of_removed(name: str, base: object, aliases: Aliases, reachable: se
 class ContextCopy:
     """The context of one attempt. Creating it makes it the step's `own_context`."""
 
+    @reading_context()
     def __init__(self, call: Changes) -> None:
         self._call, self._own = call, call.copy(call.base)
         self._aliases = call.aliases_of(self._own)
@@ -188,6 +189,7 @@ class ContextCopy:
         members = public_members(self._own) if self._is_copy else {}
         return outline([members.get(name) for name in self._call.names])
 
+    @reading_context()
     def changes(self) -> dict[str, Any]:
         """Describes each changed member, without a value if it was removed."""
         own, call, aliases = self._own, self._call, self._aliases

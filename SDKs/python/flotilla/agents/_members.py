@@ -13,6 +13,7 @@ from pydantic import BaseModel
 
 from .._encoding import encode
 from .._equal_values import SCALARS
+from .._signatures import annotations_of
 from ..errors import Unencodable, WrongState
 from ._aliases import attributes_of, copied, parts_of
 from ._merges import MISSING
@@ -78,7 +79,7 @@ def copy_of(context: Any, names: list[str], has_others: bool = False, shared: di
         items = [copied(item, memo) if name in names else item for name, item in members.items()]
         return tuple.__new__(type(context), items)
     defaults = [name for name, item in vars(type(context)).items() if type(item) in SCALARS]
-    has_fields = any(not name.startswith("_") for name in [*inspect.get_annotations(type(context)), *defaults])
+    has_fields = any(not name.startswith("_") for name in [*annotations_of(type(context)), *defaults])
     is_blank = not all_members(context) and (has_fields or type(context) is SimpleNamespace)
     if is_client(context) or not (names or has_others or is_blank or isinstance(context, dict)):
         return context

@@ -15,6 +15,7 @@ from typing import Any
 from pydantic import BaseModel
 
 from .._guard import allow_io
+from .._signatures import annotations_of
 
 #: The classes in which the frameworks pass a context.
 _HOLDER_TYPES = frozenset({"RunContext", "RunContextWrapper", "ToolRuntime", "Runtime"})
@@ -50,7 +51,7 @@ def parameters_of(code: types.CodeType) -> tuple[str, ...]:
 
 
 def _is_holder(annotation: Any, scope: dict[str, Any]) -> bool:
-    if isinstance(annotation, str):
+    if isinstance(annotation := getattr(annotation, "__forward_arg__", annotation), str):
         try:
             annotation = eval(annotation, scope)
         except Exception:
@@ -64,7 +65,7 @@ def _is_holder(annotation: Any, scope: dict[str, Any]) -> bool:
 def holders_of(tool: types.FunctionType, bound: int) -> Iterator[str]:
     """Yields the parameters that may get the framework's object."""
     for name in parameters_of(tool.__code__)[bound:]:
-        annotation = tool.__annotations__.get(name)
+        annotation = annotations_of(tool).get(name)
         is_untyped = annotation in (None, Any, "Any")
         if (
             name.endswith(("ctx", "context", "runtime", "wrapper"))

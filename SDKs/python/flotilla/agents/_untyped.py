@@ -14,6 +14,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from .. import _converters
 from .._decoding import convert, decoder, parse
 from .._differences import walk
 from .._encoding import encode
@@ -94,14 +95,38 @@ def with_classes(value: Any, kept: Collection[int] = ()) -> Any:
         return {"class": _name_of(kind), "items": [with_classes(each, kept) for each in items.values()]}
     plain = {"class": _name_of(kind), "value": parse(encode(value))}
     if not isinstance(value, tuple) and (parts := parts_of(value)):
-        with contextlib.suppress(ValueError, TypeError):
+        try:
             back = parts_of(from_classes(plain)) or {}
+        except (ValueError, TypeError):
+            # An annotation may name a class that only a type checker imports.
+            if _is_plain_dataclass(value):
+                return {
+                    "class": plain["class"],
+                    "members": {key: with_classes(each, kept) for key, each in parts.items()},
+                }
+            return plain
+        with contextlib.suppress(ValueError, TypeError):
             # A field that the JSON lacks may hold a secret.
             lossy = [
                 key for key in parts if key in plain["value"] and not behaves_alike(parts[key], back.get(key), kept)
             ]
             plain |= {"fields": {key: with_classes(parts[key], kept) for key in lossy}} if lossy else {}
     return plain
+
+
+def _is_plain_dataclass(value: object) -> bool:
+    """Whether the JSON of a value has just its fields."""
+    return dataclasses.is_dataclass(value) and _converters.find(type(value)) is None
+
+
+def _constructed(kind: Any, members: dict[str, object]) -> object:
+    late = {
+        each.name: members.pop(each.name) for each in dataclasses.fields(kind) if not each.init and each.name in members
+    }
+    value = kind(**members)
+    for name, item in late.items():
+        object.__setattr__(value, name, item)
+    return value
 
 
 def from_classes(plain: Any, step: str = "tool") -> Any:
@@ -123,6 +148,8 @@ def from_classes(plain: Any, step: str = "tool") -> Any:
         return collections.deque(map(inner, plain["deque"]), plain["maxlen"])
     if "items" in plain:
         return typing.cast(Any, kind)._make(map(inner, plain["items"]))
+    if "members" in plain:
+        return _constructed(kind, {name: inner(item) for name, item in plain["members"].items()})
     if "class" in plain:
         value = convert(decoder(kind), plain["value"])
         for name, item in plain.get("fields", {}).items():

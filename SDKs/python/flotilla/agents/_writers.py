@@ -24,6 +24,7 @@ from ._aliases import attributes_of, containers_of, is_mutable, parts_of
 from ._context_locks import Access
 from ._helpers import refers_to
 from ._members import all_members, encoded_members, is_client, public_members
+from ._merges import MISSING
 from ._outlines import is_of_application
 from ._shared_locks import Lock
 from ._sources import (
@@ -116,7 +117,9 @@ class _Search:
     def visit(self, function: Any, given: list[_Value], named: dict[str, _Value], depth: int) -> bool:
         """Returns whether it has followed all arguments. A tool has the depth 0."""
         while isinstance(function, functools.partial):
-            function, given = function.func, [*map(_Value, function.args), *given]
+            rest, gap = iter(given), getattr(functools, "Placeholder", MISSING)
+            bound = [next(rest, _Value(None)) if each is gap else _Value(each) for each in function.args]
+            function, given = function.func, [*bound, *rest]
         if inspect.isfunction(attribute_of(type(function), "__call__")) and not hasattr(function, "__wrapped__"):
             function = function.__call__
         if inspect.ismethod(function):
