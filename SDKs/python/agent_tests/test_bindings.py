@@ -105,8 +105,6 @@ TOOLS = {
     "copy": lambda name: TEMPLATE.model_copy(update={"customer": name}),
     "deep copy": lambda name: TEMPLATE.model_copy(update={"customer": name}, deep=True),
     "copy with a function": lambda name: credit_tenant.model_copy(update={"func": Account(name).credit}),
-    "variable": with_variable,
-    "metadata": lambda name: credit_labelled.with_config(metadata={"customer": name}),
 }
 
 
@@ -137,6 +135,45 @@ async def test_a_tool_with_another_binding_cannot_take_the_place_of_a_call(kind)
     with pytest.raises(flotilla.RunFailed, match="pass a customer as an argument"):
         await result_of(resumed(TOOLS[kind], ["ann"], ["bob"]))
     assert ledger == ["ann"]
+
+
+def reading(variable, wraps=False):
+    def decorated(function):
+        @functools.wraps(function)
+        def wrapper():
+            return credited(variable.get())
+
+        return wrapper
+
+    def tool_for(name):
+        if name != "nobody":
+            variable.set(name)
+        return declared
+
+    declared = kept(decorated(Account("").credit)) if wraps else closure(lambda: variable.get())
+    return tool_for
+
+
+READERS = {
+    "helper": with_variable,
+    "closure": reading(contextvars.ContextVar("tenant", default="nobody")),
+    "decorator": reading(contextvars.ContextVar("tenant"), wraps=True),
+    "metadata": lambda name: credit_labelled.with_config(metadata={"customer": name}),
+}
+
+
+@pytest.mark.parametrize(("kind", "first"), [*((kind, "ann") for kind in READERS), ("closure", "nobody")])
+async def test_a_call_cannot_get_the_result_of_one_that_has_read_another_variable_or_label(kind, first):
+    assert await result_of(resumed(READERS[kind], [first, "bob"], [first, "bob"])) == f"{first} bob"
+    with pytest.raises(flotilla.RunFailed, match=r"another '(tenant|customer)' than tool 'credit"):
+        await result_of(resumed(READERS[kind], [first], ["bob"]))
+    assert ledger == [first]
+
+
+async def test_another_request_id_makes_no_other_call(caplog):
+    assert await result_of(resumed(reading(contextvars.ContextVar("request_id")), ["r1"], ["r2"])) == "r1"
+    assert ledger == ["r1"]
+    caplog.clear()
 
 
 @pytest.mark.parametrize("kind", ["variable", "metadata"])

@@ -43,8 +43,7 @@ def _context_variables(package: str, count: int) -> list[ContextVar[Any]]:
         with contextlib.suppress(Exception):
             if is_of_application(kind) or package_of(kind) == package:
                 found += (vars(kind) if kind is each else attributes_of(each)).values()
-    # This package counts as the application's if it is not installed.
-    return [*{each: None for each in found if type(each) is ContextVar and not each.name.startswith("flotilla.")}]
+    return [each for each in found if type(each) is ContextVar]
 
 
 def context_variables(function: object) -> list[ContextVar[Any]]:

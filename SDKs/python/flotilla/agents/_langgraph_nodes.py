@@ -21,6 +21,7 @@ from ._calls import refuse
 from ._langgraph_answers import answers_of
 from ._langgraph_order import Position, Progress, refuse_equal, warn_of_mixed, warn_of_resumed, warn_of_undone
 from ._langgraph_repeats import SCRATCHPAD, failed_tasks, interrupted_tasks, node_of, run_of, running_node
+from ._langgraph_surroundings import Surroundings
 from ._replay import YIELDS_MAX, count, local
 
 #: A call's enclosing inline tool, kind and identity, and then its occurrence.
@@ -52,6 +53,7 @@ class _Call:
     restarts: bool
     #: Precedes that.
     on_restart: Callable[[], None]
+    surroundings: Surroundings | None
     #: Whether a fallback or a second try has made up for the call's failure.
     is_handled: bool = False
     #: Whether the node has made a tool call after it that does not repeat.
@@ -292,6 +294,7 @@ async def once(
     is_direct: bool = False,
     restarts: bool = False,
     on_restart: Callable[[], None] = lambda: None,
+    surroundings: Surroundings | None = None,
 ) -> Any:
     """Calls `start`, unless an earlier run of the node has made this occurrence of the call."""
     proceed()
@@ -373,6 +376,7 @@ async def once(
             position,
             restarts,
             on_restart,
+            surroundings,
         )
         known.task.add_done_callback(known.note_end)
         # The next run lacks this task, and must have the same places.
@@ -380,6 +384,9 @@ async def once(
         if kind == "model":
             node.unused.append(slot)
     else:
+        if surroundings and known.surroundings:
+            with noting():
+                surroundings.check(known.surroundings)
         if position and known.position:
             progress.check(position, known.position, len(branches) == len(node.progress[known.run_number]) == 1)
         if known.rank is not None:

@@ -3,20 +3,28 @@
 import contextlib
 import functools
 import inspect
+import re
 import types
-from contextvars import ContextVar, copy_context
+from collections.abc import Iterator
+from contextvars import Context, ContextVar, copy_context
 from typing import Any
 
 from .._encoding import warn
+from ..errors import WrongState
+from ._events import ToolCall
 from ._globals import context_variables
 from ._langgraph_bindings import description_of
 from ._langgraph_inputs import words_of
+from ._merges import MISSING
 from ._outlines import is_of_application
-from ._replay import local
 from ._sources import attribute_of, free_value, package_of
 
 #: Begin the keys that LangChain and LangGraph add.
 _INTERNAL = ("langgraph_", "lc_", "ls_", "checkpoint_", "__")
+#: Matches the names of values that usually only label a log or a trace.
+_TRACING = re.compile(
+    r"(?<![a-z])(req(uest)?|trace|tracing|span|correlation|log(ger|ging)?|attempt)(id)?(?![a-z])", re.I
+)
 _VISITS_MAX = 200
 
 
@@ -40,7 +48,7 @@ def _named_by(tool: object) -> set[object]:
         elif (inner := attribute_of(each, "fget" if kind is property else "__wrapped__")) is not None:
             seen.add(id(each))
             pending.append((inner, words))
-        elif _is_own(each, package):
+        if _is_own(each, package):
             seen.add(id(each))
             if inspect.isfunction(each):
                 named |= (words := _words_in(each))
@@ -60,35 +68,47 @@ def _is_own(value: Any, package: str) -> bool:
 class Surroundings:
     """Those of one call. They matter when its node runs again, because an equal call then gets the earlier result."""
 
-    def __init__(self, tool: object, config: Any, context: object) -> None:
-        current = copy_context()
-        # `inputs_of` compares the context and the configurable values, which LangChain copies into the metadata.
-        values: dict[Any, object] = {
+    def __init__(self, call: ToolCall, function: object, config: Any, context: object) -> None:
+        self._call, self._function, self._context, self._variables = call, function, context, copy_context()
+        # `inputs_of` compares the configurable values, which LangChain copies into the metadata.
+        self._metadata = {
             key: item
             for key, item in config["metadata"].items()
             if key not in config["configurable"] and not str(key).startswith(_INTERNAL)
         }
-        values |= {each: current[each] for each in context_variables(tool) if current.get(each, context) is not context}
+
+    def _changes(self, earlier: "Surroundings", named: set[object]) -> Iterator[tuple[str, bool]]:
+        """Yields the name of each changed value, and whether the tool's source names it."""
+
+        def differs(old: object, new: object) -> bool:
+            is_other = old is MISSING or (old is not new and description_of(old) != description_of(new))
+            return is_other and new is not self._context
+
+        for key, item in self._metadata.items():
+            is_named = {"metadata", key} <= named
+            if (is_named or key in earlier._metadata) and differs(earlier._metadata.get(key, MISSING), item):
+                yield key, is_named
+        known = {*context_variables(self._function), *named}
+        for each, item in sorted(self._variables.items(), key=lambda pair: pair[0].name):
+            # This package counts as the application's if it is not installed.
+            is_own = each in known and not each.name.startswith("flotilla.")
+            if is_own and differs(earlier._variables.get(each, _default_of(each)), item):
+                yield each.name, each in named
+
+    def check(self, earlier: "Surroundings") -> None:
+        """Precedes the reuse of an earlier call. One with a model's ID is the same call in any surroundings."""
         named = set[object]()
         # An object of the application may refuse to be inspected.
         with contextlib.suppress(Exception):
-            named = _named_by(tool) if values else named
-        is_read = {key: key in named and (isinstance(key, ContextVar) or "metadata" in named) for key in values}
-        read = sorted((getattr(key, "name", key), description_of(item)) for key, item in values.items() if is_read[key])
-        #: Stands for those that the tool's source names.
-        self.binding = repr(read) if read else ""
-        self._others = {
-            getattr(key, "name", key): description_of(item) for key, item in values.items() if not is_read[key]
-        }
+            named = _named_by(self._function)
+        for name, is_named in self._changes(earlier, named):
+            change = f"a node runs again with another {name!r} than tool '{self._call.name}' has got"
+            if is_named and not (self._call.call_id or _TRACING.search(name)):
+                raise WrongState(f"{change}, and would get its earlier result; pass that value as an argument")
+            warn(f"{change}, and keeps its result; if the tool depends on that value, pass it as an argument")
 
-    def warn_of_others(self, run: Any, tool: str, identity: str) -> None:
-        """Precedes a call whose result a later `run` of its node would keep."""
-        calls = local(("surroundings", run.task_id, identity), list[tuple[Any, dict[Any, str]]])
-        earlier = [others for each, others in calls if each is not run]
-        changes = [[key for key, data in each.items() if self._others.get(key, data) != data] for each in earlier]
-        if changes and all(changes):
-            warn(
-                f"a node runs again with another {changes[0][0]!r} than tool '{tool}' has got, and keeps the result "
-                "of a finished call; if the tool depends on that value, pass it as an argument"
-            )
-        calls.append((run, self._others))
+
+def _default_of(variable: ContextVar[Any]) -> object:
+    with contextlib.suppress(LookupError):
+        return Context().run(variable.get)
+    return MISSING

@@ -193,18 +193,16 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         is_remembered = run_of(node) is not None
         binding = hidden_in(_given(self, tool_input)) if is_remembered and not call.call_id else ""
         binding += binding_of(inner) if is_local and is_remembered else ""
-        source, context = _source_of(self), context_of(config, tool_input)
-        surroundings = Surroundings(source, config, context) if is_remembered else None
-        binding += binding_of_copy(self, wrapped) + surroundings.binding if surroundings else ""
+        binding += binding_of_copy(self, wrapped) if is_remembered else ""
         # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.
         identity = digest(
             [visible, injected, None if is_local else id(inner), {} if call.call_id else _own_settings(config)]
         )
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
-        closure = source if is_local else None
-        restarts = not (call.call_id or options.at_most_once or options.inline or needs_approval)
-        if surroundings and not restarts:
-            surroundings.warn_of_others(run_of(node), call.name, identity + binding)
+
+        source = _source_of(self)
+        closure, context = source if is_local else None, context_of(config, tool_input)
+        surroundings = Surroundings(call, source, config, context)
 
         async def start() -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
@@ -260,7 +258,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                     detail + binding,
                     call.name,
                     is_direct=not call.call_id,
-                    restarts=restarts,
+                    restarts=not (call.call_id or options.at_most_once or options.inline or needs_approval),
+                    surroundings=surroundings,
                     on_restart=inputs.forget_result if inputs else lambda: None,
                 )
             if isinstance(outcome, _Denied):
@@ -289,8 +288,10 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         direct_call.set(None if decisions().expects(call) else _direct_call(identity + binding, node, context))
         try:
             asking = functools.partial(approve, call, timeout)
-            if needs_approval and not (answer := await once(config, "approval", identity, asking, detail=binding)):
-                return denied(answer)
+            if needs_approval:
+                answer = await once(config, "approval", identity, asking, detail=binding, surroundings=surroundings)
+                if not answer:
+                    return denied(answer)
             state = GivenState({} if options.inline else _states_in(tool_input, call))
             return await (result() if options.inline else with_callbacks(self, tool_input, kwargs, result))
         finally:
