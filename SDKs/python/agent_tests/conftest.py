@@ -38,7 +38,7 @@ def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Ite
     expected = "(has|run) failed|paused|data in memory|for a call of tool|would get an answer|a review|other arguments"
     expected += "|after a retry|has taken the answer|recorded in another order|before it failed"
     expected += "|of another branch|lacks checkpoint|an interrupt has|the ID of (another|interrupt)"
-    expected += "|same messages|other messages than|a past run of"
+    expected += "|same messages|other messages than|a past run of|no message has the ID|a breakpoint has"
     assert [line for line in logged if not re.search(expected, line)] == []
 
 

@@ -37,11 +37,12 @@ from .._execution import in_workflow, running
 from ..errors import WrongState
 from . import _langgraph_chains, _langgraph_numbers, _langgraph_sends
 from ._agent_runs import AgentRun, proceed
-from ._approvals import Requests, enclosing_requests, record_answer
+from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
 from ._endings import endings
 from ._langgraph_answers import answers_of
-from ._langgraph_ids import checkpoint_id, is_replayed, message_id, record_seed
+from ._langgraph_breakpoints import breakpoints
+from ._langgraph_ids import check_message_ids, checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids, thread_of
 from ._langgraph_nodes import check_end, note_start
 from ._langgraph_numbers import next_number, number_of_graph, numbering_of
@@ -170,6 +171,13 @@ def _check_checkpoint(saver: Any, config: Any) -> None:
         refuse(f"this thread lacks checkpoint '{id}'; its ID changes if a deploy or a set changes what runs before it")
 
 
+async def _enter_thread(saver: Any, config: Any, given: object) -> None:
+    """Precedes a run of a graph that is not nested, and an update of its state."""
+    _check_checkpoint(saver, config)
+    check_message_ids(given, is_new_thread=not saver.has_thread(config))
+    await breakpoints().record_answers(config)
+
+
 _leave_loop = PregelLoop._suppress_interrupt
 
 
@@ -177,6 +185,8 @@ def _leave_loop_checked(self: PregelLoop, kind: Any, problem: BaseException | No
     """In a tool's step, a delegate has no parent to interrupt, and would return as if it had finished."""
     if isinstance(problem, GraphInterrupt) and self.checkpointer is None and is_in_agent_step():
         refuse_in_step("a delegate cannot interrupt")
+    if isinstance(problem, GraphInterrupt) and in_workflow():
+        breakpoints().note(self)
     return _leave_loop(self, kind, problem, traceback)
 
 
@@ -191,10 +201,10 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
         if self.checkpointer and not self.is_nested:
             _check_resumable(self.checkpointer, self.checkpoint_config)
             await interrupt_ids().record_answers(thread_of(self.config), answers)
-    if in_workflow() and self.checkpointer and not self.is_nested:
-        _check_checkpoint(self.checkpointer, self.checkpoint_config)
     if in_workflow():
         await record_seed()
+        if self.checkpointer and not self.is_nested:
+            await _enter_thread(self.checkpointer, self.checkpoint_config, self.input)
         # A workflow closes an abandoned stream only at its end, which is too late to save the thread.
         self.durability = "async" if self.durability == "exit" else self.durability
     return await _enter(self)
@@ -252,14 +262,12 @@ def _defaults_checked(self: Any, config: Any, **kwargs: Any) -> Any:
 _update = Pregel.abulk_update_state
 
 
-async def _update_seeded(self: Any, config: Any, *args: Any, **kwargs: Any) -> Any:
+async def _update_seeded(self: Any, config: Any, supersteps: Any) -> Any:
     if in_workflow():
-        if isinstance(self.checkpointer, Saver) and "configurable" in config:
-            _check_checkpoint(self.checkpointer, config)
         await record_seed()
-        if self.interrupt_before_nodes or self.interrupt_after_nodes:
-            await record_answer("breakpoint")
-    return await _update(self, config, *args, **kwargs)
+        if isinstance(self.checkpointer, Saver) and "configurable" in config:
+            await _enter_thread(self.checkpointer, config, supersteps)
+    return await _update(self, config, supersteps)
 
 
 def _tick_checked(self: AsyncPregelLoop) -> bool:
@@ -287,6 +295,11 @@ async def _back_off(seconds: float) -> None:
     await asyncio.sleep(seconds)
 
 
+async def _record_stops() -> None:
+    await interrupt_ids().record()
+    await breakpoints().record()
+
+
 def _as_streamed_agent_run(method: Any) -> Any:
     async def parts(inner: Any, name: str, input: object, context: object, draw: Any) -> AsyncIterator[Any]:
         before, caller, names = outer_nodes.get(), node_of(ensure_config()), graph_names.get()
@@ -306,9 +319,9 @@ def _as_streamed_agent_run(method: Any) -> Any:
                     finally:
                         outer_nodes.set(before)
                         graph_names.set(names)
-                await interrupt_ids().record()
+                await _record_stops()
                 yield part
-            await interrupt_ids().record()
+            await _record_stops()
 
     @functools.wraps(method)
     def stream(graph: Any, input: Any, config: Any = None, **kwargs: Any) -> Any:

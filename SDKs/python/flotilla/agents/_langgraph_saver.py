@@ -28,6 +28,10 @@ class Saver(InMemorySaver):
             return getattr(local(self._key, InMemorySaver), name)
         return super().__getattribute__(name)
 
+    def has_thread(self, config: Any) -> bool:
+        """Unlike `get_tuple`, this does not decode the state."""
+        return any(self.storage.get(str(config["configurable"].get("thread_id")), {}).values())
+
     def get_tuple(self, config: Any) -> Any:
         return super().get_tuple(config) if _is_saved(config) else None
 
