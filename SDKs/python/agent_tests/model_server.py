@@ -151,7 +151,9 @@ class _Handler(BaseHTTPRequestHandler):
             self.server.stalls, self.server.stalled = False, self.connection
         # The length lets the client tell a lost connection from the end of the answer.
         self._begin(200, "text/event-stream", {"Content-Length": "1000000"} if stalls else {})
-        send({"index": 0, "delta": {"role": "assistant"} | ({} if "content" in reply else reply)})
+        calls = [{"tool_calls": [each]} for each in reply.get("tool_calls", ())]
+        for part in [{}] if "content" in reply else calls or [reply]:
+            send({"index": 0, "delta": {"role": "assistant"} | part})
         for word in re.findall(r"\S*?[\ud800-\udbff]|\S+\s*", reply.get("content", "")):
             send({"index": 0, "delta": {"content": word}})
             if stalls:

@@ -235,3 +235,49 @@ async def test_the_log_names_a_private_attribute_that_a_new_dataclass_loses(capl
     await result_of(shop)
     assert ["orders/0/_total" in each for each in caplog.messages] == [True]
     caplog.clear()
+
+
+class Code(str):
+    __slots__ = ()
+
+
+@dataclasses.dataclass
+class Visit:
+    start: datetime.datetime
+    opening: datetime.time
+    code: str
+    tags: set[str]
+    count: int = 0
+
+
+@dataclasses.dataclass
+class Calendar:
+    visits: list[Visit]
+    starts: list[datetime.datetime]
+
+
+@pytest.mark.parametrize("name", ["pydantic-ai", "openai-agents", "langgraph"])
+async def test_a_tool_does_not_alter_the_values_beside_the_one_that_it_changes(name):
+    async def act(calendar, _):
+        calendar.visits.pop(0)
+        calendar.visits[0].count += 1
+        calendar.starts.pop(0)
+
+    def visit(day):
+        start = datetime.datetime(2027, 3, day, 9, tzinfo=zoneinfo.ZoneInfo("Europe/Berlin"))
+        return Visit(start, start.timetz(), Code(day), frozenset({"new"}))
+
+    async def shop(_):
+        await ask(calendar := Calendar([visit(21), visit(22)], [visit(21).start, visit(22).start]))
+        (own,) = calendar.visits
+        zones = [str(each.tzinfo) for each in (own.start, own.opening, *calendar.starts)]
+        return [own.count, zones, type(own.code).__name__, type(own.tags).__name__]
+
+    ask = asker(name, act, 1)
+    assert await result_of(shop) == [1, ["Europe/Berlin"] * 3, "Code", "frozenset"]
+
+
+async def test_the_lost_zone_of_a_new_time_of_day_is_reported(caplog):
+    await counts_after(lambda desk: setattr(desk, "due", datetime.time(9, tzinfo=zoneinfo.ZoneInfo("Europe/Rome"))))
+    assert "a time loses its zone" in caplog.text
+    caplog.clear()

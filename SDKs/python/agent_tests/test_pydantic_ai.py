@@ -241,3 +241,19 @@ async def test_the_log_names_options_for_an_unknown_tool_beside_a_dynamic_toolse
     await result_of(output(agent), "hello")
     assert "options for ['refnud']" in caplog.text
     caplog.clear()
+
+
+async def test_a_tool_whose_result_contains_itself_is_not_retried():
+    def lookup() -> dict:
+        calls.append(result := {})
+        result["self"] = result
+        return result
+
+    async def ask(script):
+        with pytest.raises(flotilla.Unencodable):
+            await agent.run(script)
+
+    calls = []
+    agent = shop(Durability(tools={"lookup": ToolOptions(retry=flotilla.Retry(3))}), tools=[lookup])
+    await result_of(ask, "lookup")
+    assert len(calls) == 1

@@ -154,3 +154,31 @@ async def test_astream_events_has_the_answer_as_one_chunk():
 
 def test_a_mistake_whose_text_resembles_a_status_is_not_transient():
     assert not any(map(is_transient, [ValueError("512 tokens are too many"), KeyError(500), TypeError({"code": 503})]))
+
+
+def delta(index, id, arguments, name=None):
+    return {"index": index, "id": id, "type": "function", "function": {"name": name, "arguments": arguments}}
+
+
+A, B = '{"order": "a"}', '{"order": "b"}'
+CALLS = {
+    "one index": ([delta(0, "1", A, "find"), delta(0, "2", B, "find")], "a, b"),
+    "no index": ([delta(None, "1", A, "find"), delta(None, "2", "", "find"), delta(None, None, B)], "a, b"),
+    "no arguments": ([delta(0, "1", "", "find"), delta(0, "2", B, "find")], "none, b"),
+    "in turns": ([delta(0, "1", "", "find"), delta(0, "2", B, "find"), delta(0, "1", A)], "a, b"),
+    "taken index": ([delta(0, "1", A, "find"), delta(0, "2", B, "find"), delta(1, "3", A, "find")], "a, b, a"),
+    "an ID for each chunk": ([delta(0, "1", A[:5], "find"), delta(0, "2", A[5:])], "a"),
+}
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_parallel_calls_stay_apart_if_a_server_does_not_number_them(name: str, server: ModelServer) -> None:
+    async def outcomes(_: str) -> Any:
+        found = {}
+        for case, (deltas, _) in CALLS.items():
+            server.replies = [({"tool_calls": deltas}, "tool_calls")]
+            found[case] = await ask("hello")
+        return found
+
+    ask = SHOPS[name](find)
+    assert await result_of(outcomes) == {case: f"Done: {results}" for case, (_, results) in CALLS.items()}

@@ -6,7 +6,7 @@ import marshal
 import types
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Set
-from datetime import datetime
+from datetime import datetime, time
 from typing import Any
 
 from . import _converters, _pydantic
@@ -42,6 +42,8 @@ def lost_behaviour(value: object, back: object) -> str | None:
             )
         if value.fold and value.tzinfo is None and not getattr(back, "fold", 0):
             return "a naive datetime loses its fold, and so means an earlier time; pass it in UTC"
+    elif isinstance(value, time) and value.tzinfo is not None and getattr(back, "tzinfo", None) is None:
+        return "a time loses its zone; keep the zone's name beside it"
     elif isinstance(value, deque) and value.maxlen not in (None, getattr(back, "maxlen", None)):
         return "a deque loses its maxlen; pass a list, and build the deque where it is read"
     elif isinstance(value, defaultdict) and value.default_factory and _factory(value) != _factory(back):

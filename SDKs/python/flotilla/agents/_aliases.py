@@ -6,8 +6,9 @@ import dataclasses
 import functools
 import inspect
 from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping, MutableSequence, MutableSet
-from datetime import date, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
+from enum import Enum
 from pathlib import PurePath
 from typing import Any
 from uuid import UUID
@@ -68,10 +69,20 @@ def is_foreign(value: object) -> bool:
     return is_collection and parts_of(value) is None and _converters.find(type(value)) is None
 
 
+def _exceeds_json(value: object) -> bool:
+    """Whether an immutable value may have a zone or a class that its JSON lacks."""
+    if type(value) in (datetime, time):
+        moment: Any = value
+        return bool(moment.fold) or moment.tzinfo not in (None, UTC)
+    is_subclass = isinstance(value, str | int | float | date | time) and type(value) not in (*_SCALARS, date)
+    return isinstance(value, frozenset) or (is_subclass and not isinstance(value, Enum))
+
+
 def _is_leaf(value: object) -> bool:
-    """Whether a value has no parts to fill, although the workflow may hold it by another name."""
+    """Whether a value has no parts to fill, although a merge must keep the workflow's own."""
     is_collection = isinstance(value, Mapping | MutableSet | MutableSequence)
-    return (is_collection or _converters.find(type(value)) is not None) and parts_of(value) is None
+    is_kept = is_collection or _exceeds_json(value) or _converters.find(type(value)) is not None
+    return is_kept and parts_of(value) is None
 
 
 @functools.lru_cache(maxsize=1024)
@@ -245,7 +256,7 @@ class Aliases:
         return old if has_same_json(old, new := fill(new, parts, new)) else new
 
 
-def _with_own_elements(source: Any, target: set[Any]) -> list[Any]:
+def _with_own_elements(source: Any, target: Collection[Any]) -> list[Any]:
     own = {each: each for each in target if type(each) not in _SCALARS}
     return [own[each] if each in own and has_same_json(own[each], each) else each for each in source]
 
@@ -261,7 +272,8 @@ def fill(target: Any, parts: dict[Any, Any], source: Any) -> Any:
         target.clear()
         target.extend(parts.values())
     elif isinstance(target, dict | set):
-        content: Any = parts if isinstance(target, dict) else _with_own_elements(source, target)
+        keys = _with_own_elements(parts if isinstance(target, dict) else source, target)
+        content: Any = dict(zip(keys, parts.values(), strict=True)) if isinstance(target, dict) else keys
         target.clear()
         target.update(content)
     else:

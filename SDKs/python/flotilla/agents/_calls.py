@@ -311,7 +311,7 @@ async def _record(
             _failures.mark_reported(cause)
         elif options.at_most_once and isinstance(cause, StepTimedOut):
             cause = interrupted(name.removeprefix("tool:"))
-        elif cause is None or isinstance(cause, FlotillaError | CallFailed):
+        elif cause is None or (isinstance(cause, FlotillaError | CallFailed) and not isinstance(cause, UNRECORDED)):
             raise
         raise cause from failure
     await check_origin(outcome.get("response"), outcome.get("arguments"))

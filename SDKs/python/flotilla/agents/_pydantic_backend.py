@@ -125,6 +125,15 @@ def _resembles_file(result: object) -> bool:
     return isinstance(result, list | tuple) and any(map(_resembles_file, result))
 
 
+def _recordable(tool: str, result: object) -> object:
+    try:
+        if _resembles_file(getattr(result, "return_value", result)):
+            raise Unencodable(f"pydantic-ai would restore a dict of tool '{tool}' as a file; rename its key 'kind'")
+        return with_base64(result)
+    except RecursionError:
+        raise Unencodable(f"the result of tool '{tool}' contains itself, or is nested too deeply") from None
+
+
 _call_function = FunctionToolset.call_tool
 
 
@@ -156,9 +165,7 @@ async def _call_inline(
                 f"the tools of a toolset have changed while its tool '{name}' ran, and a restart undoes that; "
                 "declare them all, and offer them with a filter that reads deps"
             )
-        if tool_usage.get() is not None and _resembles_file(getattr(result, "return_value", result)):
-            raise Unencodable(f"pydantic-ai would restore a dict of tool '{name}' as a file; rename its key 'kind'")
-        return result if tool_usage.get() is None else with_base64(result)
+        return result if tool_usage.get() is None else _recordable(name, result)
     if tool.tool_def.timeout is not None or self.timeout is not None:
         refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
     if tool.tool_def.durable is False and options_of(ctx).get(name, Options()).at_most_once:

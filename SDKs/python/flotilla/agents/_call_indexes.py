@@ -1,0 +1,94 @@
+"""Numbers the tool calls in a stream of OpenAI's protocol.
+
+Some servers give all parallel calls one index, or none. The frameworks would join them, although the application
+has made a plain request.
+"""
+
+import contextlib
+import dataclasses
+import functools
+import json
+import sys
+from collections.abc import AsyncGenerator
+from contextvars import ContextVar
+from typing import Any
+
+_is_in_request = ContextVar("flotilla.is_in_request", default=False)
+
+
+@dataclasses.dataclass
+class _Call:
+    #: The server's index, and the one that the framework gets.
+    given: object
+    index: int
+    id: object
+    arguments: list[str] = dataclasses.field(default_factory=list)
+
+    def is_complete(self) -> bool:
+        try:
+            return isinstance(json.loads("".join(self.arguments)), dict)
+        except (ValueError, RecursionError):
+            return False
+
+
+class _Calls:
+    """Those of one choice."""
+
+    def __init__(self) -> None:
+        #: The one that the server has last continued comes last.
+        self._calls: list[_Call] = []
+
+    def _continued_by(self, given: object, id: object, name: object, arguments: object) -> _Call | None:
+        calls = [each for each in reversed(self._calls) if each.given == given or (given is None and not name)]
+        if id and (known := next((each for each in calls if each.id == id), None)):
+            return known
+        if not calls or not name:
+            return calls[0] if calls else None
+        # Some servers repeat the name in each chunk, and some send no IDs.
+        starts = (id and calls[0].id) or (arguments and calls[0].is_complete())
+        return None if starts else calls[0]
+
+    def renumber(self, delta: Any) -> None:
+        function = getattr(delta, "function", None) or getattr(delta, "custom", None)
+        given, id = getattr(delta, "index", None), getattr(delta, "id", None)
+        name, arguments = getattr(function, "name", None), getattr(function, "arguments", None)
+        if call := self._continued_by(given, id, name, arguments):
+            self._calls = [each for each in self._calls if each is not call]
+            if id and call.id not in (None, "", id):
+                delta.id = None
+            call.id = call.id or id
+        else:
+            used = {each.index for each in self._calls}
+            index = given if isinstance(given, int) and given not in used else max(used, default=-1) + 1
+            call = _Call(given, index, id)
+        self._calls.append(call)
+        call.arguments += [arguments] if isinstance(arguments, str) else []
+        delta.index = call.index
+
+
+async def _renumbered(chunks: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+    by_choice: dict[object, _Calls] = {}
+    async with contextlib.aclosing(chunks):
+        async for chunk in chunks:
+            for choice in getattr(chunk, "choices", None) or ():
+                for delta in getattr(getattr(choice, "delta", None), "tool_calls", None) or ():
+                    by_choice.setdefault(getattr(choice, "index", None), _Calls()).renumber(delta)
+            yield chunk
+
+
+@functools.cache
+def _install(stream: Any) -> None:
+    read = stream.__stream__
+
+    @functools.wraps(read)
+    def read_numbered(self: Any) -> Any:
+        return _renumbered(read(self)) if _is_in_request.get() else read(self)
+
+    stream.__stream__ = read_numbered
+
+
+def number_calls() -> None:
+    """In a model's step: precedes the request."""
+    _is_in_request.set(True)
+    if stream := getattr(sys.modules.get("openai"), "AsyncStream", None):
+        _install(stream)
