@@ -105,6 +105,8 @@ TOOLS = {
     "copy": lambda name: TEMPLATE.model_copy(update={"customer": name}),
     "deep copy": lambda name: TEMPLATE.model_copy(update={"customer": name}, deep=True),
     "copy with a function": lambda name: credit_tenant.model_copy(update={"func": Account(name).credit}),
+    "variable": with_variable,
+    "metadata": lambda name: credit_labelled.with_config(metadata={"customer": name}),
 }
 
 
@@ -155,19 +157,34 @@ def reading(variable, wraps=False):
 
 
 READERS = {
-    "helper": with_variable,
+    "request": reading(contextvars.ContextVar("request_user")),
     "closure": reading(contextvars.ContextVar("tenant", default="nobody")),
     "decorator": reading(contextvars.ContextVar("tenant"), wraps=True),
-    "metadata": lambda name: credit_labelled.with_config(metadata={"customer": name}),
 }
 
 
-@pytest.mark.parametrize(("kind", "first"), [*((kind, "ann") for kind in READERS), ("closure", "nobody")])
-async def test_a_call_cannot_get_the_result_of_one_that_has_read_another_variable_or_label(kind, first):
+@pytest.mark.parametrize(
+    ("kind", "first", "second"),
+    [*((kind, "ann", "bob") for kind in READERS), ("closure", "nobody", "bob"), ("closure", "ann", "nobody")],
+)
+async def test_a_call_cannot_get_the_result_of_one_that_has_read_another_variable(kind, first, second):
     assert await result_of(resumed(READERS[kind], [first, "bob"], [first, "bob"])) == f"{first} bob"
-    with pytest.raises(flotilla.RunFailed, match=r"another '(tenant|customer)' than tool 'credit"):
-        await result_of(resumed(READERS[kind], [first], ["bob"]))
+    with pytest.raises(flotilla.RunFailed, match="captured variable"):
+        await result_of(resumed(READERS[kind], [first], [second]))
     assert ledger == [first]
+
+
+async def test_a_variable_counts_with_the_value_that_it_has_at_the_call():
+    def tool_for(name):
+        if name == "ann":
+            session.set({})
+        session.get()["name"] = name
+        return declared
+
+    session = contextvars.ContextVar("session")
+    declared = closure(lambda: session.get()["name"])
+    assert await result_of(resumed(tool_for, ["ann", "bob"], ["ann", "bob"])) == "ann bob"
+    assert ledger == ["ann", "bob"]
 
 
 async def test_another_request_id_makes_no_other_call(caplog):

@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import functools
 import itertools
 
 import pytest
@@ -67,10 +68,10 @@ EDITS = {
 }
 
 
-def editing(edit):
+def editing(edit, message=lambda text: ("user", text)):
     async def body(settings, wait):
         graph = chain("a", lambda _: {"messages": [HumanMessage("Oak", id=interrupt("Edit?")["edit"])]})
-        state = await graph.ainvoke({"messages": [("user", settings["prompt"])]}, THREAD)
+        state = await graph.ainvoke({"messages": [message(settings["prompt"])]}, THREAD)
         shown = await echo(state["messages"][0].id)
         await wait()
         await EDITS[edit](graph, shown)
@@ -86,6 +87,12 @@ async def test_a_run_pauses_if_it_gets_the_former_id_of_a_message_that_a_deploy_
     caplog.clear()
 
 
+async def test_a_run_pauses_if_it_gets_the_former_id_of_a_message_object(caplog):
+    async with deployed({"prompt": "Elm"}, {"prompt": "To Elm"}, editing("update", HumanMessage)) as run:
+        assert "no message has the ID" in await reason_for_pause(run)
+    caplog.clear()
+
+
 @pytest.mark.parametrize("edit", EDITS)
 async def test_the_id_of_a_message_holds_in_a_replay(edit):
     async with deployed({"prompt": "Elm"}, {}, editing(edit)) as run:
@@ -94,14 +101,16 @@ async def test_the_id_of_a_message_holds_in_a_replay(edit):
 
 async def test_a_message_that_outlives_an_execution_keeps_its_id():
     async def body(_, wait):
-        for each in HumanMessage("hi"), reminder:
-            state = await graph.ainvoke({"messages": [each]}, THREAD)
+        for each in HumanMessage("hi"), cached("Be brief."):
+            await graph.ainvoke({"messages": [each]}, THREAD)
         await wait()
+        state = await graph.ainvoke((await graph.aget_state(THREAD)).values, THREAD)
         return [each.text for each in state["messages"]]
 
-    graph, reminder = chain("a"), HumanMessage("Be brief.")
+    cached = functools.cache(HumanMessage)
+    graph = chain("a", lambda _: {"messages": [cached("Go on.")]})
     async with deployed({}, {}, body) as run:
-        assert await run.result() == ["hi", "Be brief."]
+        assert await run.result() == ["hi", "Go on.", "Be brief."]
 
 
 async def test_a_new_thread_takes_messages_with_their_former_ids():

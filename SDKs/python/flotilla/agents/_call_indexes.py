@@ -16,19 +16,28 @@ from typing import Any
 _is_in_request = ContextVar("flotilla.is_in_request", default=False)
 
 
+def _is_complete(arguments: str) -> bool:
+    try:
+        return arguments.rstrip().endswith("}") and isinstance(json.loads(arguments), dict)
+    except (ValueError, RecursionError):
+        return False
+
+
 @dataclasses.dataclass
 class _Call:
     #: The server's index, and the one that the framework gets.
     given: object
     index: int
     id: object
-    arguments: list[str] = dataclasses.field(default_factory=list)
+    name: object
+    arguments: str = ""
 
-    def is_complete(self) -> bool:
-        try:
-            return isinstance(json.loads("".join(self.arguments)), dict)
-        except (ValueError, RecursionError):
-            return False
+    def ends_before(self, id: object, name: object, arguments: str) -> bool:
+        """Judges a chunk with a name. Some servers repeat that in each chunk, with a new ID or without any."""
+        if not (id and self.id):
+            return arguments.lstrip().startswith("{") and _is_complete(self.arguments)
+        latest = self.arguments or arguments
+        return name != self.name or not latest or _is_complete(latest)
 
 
 class _Calls:
@@ -38,20 +47,17 @@ class _Calls:
         #: The one that the server has last continued comes last.
         self._calls: list[_Call] = []
 
-    def _continued_by(self, given: object, id: object, name: object, arguments: object) -> _Call | None:
+    def _continued_by(self, given: object, id: object, name: object, arguments: str) -> _Call | None:
         calls = [each for each in reversed(self._calls) if each.given == given or (given is None and not name)]
         if id and (known := next((each for each in calls if each.id == id), None)):
             return known
-        if not calls or not name:
-            return calls[0] if calls else None
-        # Some servers repeat the name in each chunk, and some send no IDs.
-        starts = (id and calls[0].id) or (arguments and calls[0].is_complete())
-        return None if starts else calls[0]
+        return None if not calls or (name and calls[0].ends_before(id, name, arguments)) else calls[0]
 
     def renumber(self, delta: Any) -> None:
         function = getattr(delta, "function", None) or getattr(delta, "custom", None)
         given, id = getattr(delta, "index", None), getattr(delta, "id", None)
         name, arguments = getattr(function, "name", None), getattr(function, "arguments", None)
+        arguments = arguments if isinstance(arguments, str) else ""
         if call := self._continued_by(given, id, name, arguments):
             self._calls = [each for each in self._calls if each is not call]
             if id and call.id not in (None, "", id):
@@ -60,9 +66,9 @@ class _Calls:
         else:
             used = {each.index for each in self._calls}
             index = given if isinstance(given, int) and given not in used else max(used, default=-1) + 1
-            call = _Call(given, index, id)
+            call = _Call(given, index, id, name)
         self._calls.append(call)
-        call.arguments += [arguments] if isinstance(arguments, str) else []
+        call.arguments += arguments
         delta.index = call.index
 
 

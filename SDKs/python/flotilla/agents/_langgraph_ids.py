@@ -23,12 +23,12 @@ _subject: ContextVar[object] = ContextVar("flotilla.subject", default=None)
 _written: ContextVar[object] = ContextVar("flotilla.written", default=None)
 #: Stands for the nodes that have led to the checkpoint which gets the next ID.
 _path: ContextVar[object] = ContextVar("flotilla.path", default="")
-#: LangGraph stores an ID in its message, which may be a module's and outlive the execution.
+#: The messages that have got an ID in a workflow. A cached one keeps that in later executions.
 _stamped = weakref.WeakValueDictionary[int, BaseMessage]()
 
 #: The ID of a message starts with so many digits of the seed, and that of a checkpoint ends with those of its path.
 _SEED_DIGITS, _PATH_DIGITS = 8, 12
-_DEPTH_MAX = 8
+_DEPTH_MAX, _ID_LENGTH_MAX = 8, 39
 
 
 def is_replayed() -> bool:
@@ -62,11 +62,15 @@ def _known_ids() -> set[str]:
     return local("message IDs", set)
 
 
+def _bare(id: object) -> str:
+    return str(id).removeprefix("lc_")
+
+
 def _own_ids_in(value: object, prefix: str, seen: set[int], depth: int = 0) -> Iterator[str]:
     if isinstance(value, BaseMessage):
         value = None if _stamped.get(id(value)) is value else value.id
-    if isinstance(value, str) and len(value) == len(str(uuid.NAMESPACE_OID)) and value.startswith(prefix):
-        yield value
+    if isinstance(value, str) and len(value) <= _ID_LENGTH_MAX and _bare(value).startswith(prefix):
+        yield _bare(value)
     elif depth < _DEPTH_MAX and id(value) not in seen and not isinstance(value, type) and (parts := parts_of(value)):
         seen.add(id(value))
         for each in parts.values():
@@ -133,9 +137,15 @@ def install() -> None:
     def build_known(self: BaseMessage, content: Any = None, *args: Any, **kwargs: Any) -> None:
         subject = type(self).__name__, content or kwargs.get("content_blocks")
         _with(_subject, subject, build, self, content, *args, **kwargs)
+        if self.id and not kwargs.get("id") and in_workflow():
+            _stamped[id(self)] = self
 
     def complete_known(spec: object, value: object, *args: Any) -> Any:
-        return _with(_written, writes["_unwrap"](value)[1], complete, spec, value, *args)
+        items = writes["_unwrap"](value)[1]
+        for each in (items if isinstance(items, list) else [items]) if in_workflow() else ():
+            if isinstance(each, BaseMessage):
+                _known_ids().add(_bare(each.id))
+        return _with(_written, items, complete, spec, value, *args)
 
     def draw_known(input_ids: object = None, index: int = 0) -> Any:
         item = items[index] if isinstance(items := _written.get(), list) else items

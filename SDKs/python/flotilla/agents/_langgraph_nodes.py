@@ -385,8 +385,7 @@ async def once(
             node.unused.append(slot)
     else:
         if surroundings and known.surroundings:
-            with noting():
-                surroundings.check(known.surroundings)
+            surroundings.warn_of_changes(known.surroundings)
         if position and known.position:
             progress.check(position, known.position, len(branches) == len(node.progress[known.run_number]) == 1)
         if known.rank is not None:

@@ -5,12 +5,10 @@ import functools
 import inspect
 import re
 import types
-from collections.abc import Iterator
 from contextvars import Context, ContextVar, copy_context
 from typing import Any
 
 from .._encoding import warn
-from ..errors import WrongState
 from ._events import ToolCall
 from ._globals import context_variables
 from ._langgraph_bindings import description_of
@@ -23,7 +21,9 @@ from ._sources import attribute_of, free_value, package_of
 _INTERNAL = ("langgraph_", "lc_", "ls_", "checkpoint_", "__")
 #: Matches the names of values that usually only label a log or a trace.
 _TRACING = re.compile(
-    r"(?<![a-z])(req(uest)?|trace|tracing|span|correlation|log(ger|ging)?|attempt)(id)?(?![a-z])", re.I
+    r"(?<![a-z])((req(uest)?|trace|span|correlation)[ _.-]?id|logger)(?![a-z])"
+    r"|^(current_)?(trace|tracing|span|log(ging)?|attempt)(_(context|ctx|var))?$",
+    re.I,
 )
 _VISITS_MAX = 200
 
@@ -77,35 +77,50 @@ class Surroundings:
             if key not in config["configurable"] and not str(key).startswith(_INTERNAL)
         }
 
-    def _changes(self, earlier: "Surroundings", named: set[object]) -> Iterator[tuple[str, bool]]:
-        """Yields the name of each changed value, and whether the tool's source names it."""
-
-        def differs(old: object, new: object) -> bool:
-            is_other = old is MISSING or (old is not new and description_of(old) != description_of(new))
-            return is_other and new is not self._context
-
-        for key, item in self._metadata.items():
-            is_named = {"metadata", key} <= named
-            if (is_named or key in earlier._metadata) and differs(earlier._metadata.get(key, MISSING), item):
-                yield key, is_named
-        known = {*context_variables(self._function), *named}
-        for each, item in sorted(self._variables.items(), key=lambda pair: pair[0].name):
-            # This package counts as the application's if it is not installed.
-            is_own = each in known and not each.name.startswith("flotilla.")
-            if is_own and differs(earlier._variables.get(each, _default_of(each)), item):
-                yield each.name, each in named
-
-    def check(self, earlier: "Surroundings") -> None:
-        """Precedes the reuse of an earlier call. One with a model's ID is the same call in any surroundings."""
-        named = set[object]()
+    @functools.cached_property
+    def _named(self) -> set[object]:
         # An object of the application may refuse to be inspected.
         with contextlib.suppress(Exception):
-            named = _named_by(self._function)
-        for name, is_named in self._changes(earlier, named):
-            change = f"a node runs again with another {name!r} than tool '{self._call.name}' has got"
-            if is_named and not (self._call.call_id or _TRACING.search(name)):
-                raise WrongState(f"{change}, and would get its earlier result; pass that value as an argument")
-            warn(f"{change}, and keeps its result; if the tool depends on that value, pass it as an argument")
+            return _named_by(self._function)
+        return set()
+
+    def _is_binding(self, source: object) -> bool:
+        """Takes a variable or a key of the metadata. A call with a model's ID is the same in any surroundings."""
+        words = {source} if isinstance(source, ContextVar) else {"metadata", source}
+        return not self._call.call_id and words <= self._named and not _TRACING.search(_name_of(source))
+
+    def _values(self, variables: set[object]) -> dict[object, object]:
+        # This package counts as the application's if it is not installed.
+        own = (each for each in variables if isinstance(each, ContextVar) and not each.name.startswith("flotilla."))
+        values = {each: self._variables.get(each, _default_of(each)) for each in own} | self._metadata
+        return {key: item for key, item in values.items() if item is not MISSING and item is not self._context}
+
+    def binding(self) -> str:
+        """Describes the values that the tool's source names, as they are now."""
+        values = {} if self._call.call_id else self._values(self._named)
+        return "".join(
+            sorted(description_of([_name_of(key), item]) for key, item in values.items() if self._is_binding(key))
+        )
+
+    def warn_of_changes(self, earlier: "Surroundings") -> None:
+        """Precedes the reuse of an earlier call."""
+        variables = {*context_variables(self._function), *self._named}
+        before, now = earlier._values(variables), self._values(variables)
+        for key in sorted(before.keys() | now.keys(), key=_name_of):
+            old, new = before.get(key, MISSING), now.get(key, MISSING)
+            # A caller may add labels of its own to a resumption.
+            is_relevant = isinstance(key, ContextVar) or key in self._named or (key in before and key in now)
+            if old is new or self._is_binding(key) or not is_relevant:
+                continue
+            if old is MISSING or new is MISSING or description_of(old) != description_of(new):
+                warn(
+                    f"a node runs again with another {_name_of(key)!r} than tool '{self._call.name}' has got, and "
+                    "keeps its result; if the tool depends on that value, pass it as an argument"
+                )
+
+
+def _name_of(source: object) -> str:
+    return source.name if isinstance(source, ContextVar) else str(source)
 
 
 def _default_of(variable: ContextVar[Any]) -> object:

@@ -193,16 +193,15 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         is_remembered = run_of(node) is not None
         binding = hidden_in(_given(self, tool_input)) if is_remembered and not call.call_id else ""
         binding += binding_of(inner) if is_local and is_remembered else ""
-        binding += binding_of_copy(self, wrapped) if is_remembered else ""
+        source, context = _source_of(self), context_of(config, tool_input)
+        surroundings = Surroundings(call, source, config, context)
+        binding += binding_of_copy(self, wrapped) + surroundings.binding() if is_remembered else ""
         # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.
         identity = digest(
             [visible, injected, None if is_local else id(inner), {} if call.call_id else _own_settings(config)]
         )
         own = dataclasses.replace(options, stream=options.stream and not is_hidden(config, *self.tags or ()))
-
-        source = _source_of(self)
-        closure, context = source if is_local else None, context_of(config, tool_input)
-        surroundings = Surroundings(call, source, config, context)
+        closure = source if is_local else None
 
         async def start() -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
