@@ -281,3 +281,17 @@ async def test_the_lost_zone_of_a_new_time_of_day_is_reported(caplog):
     await counts_after(lambda desk: setattr(desk, "due", datetime.time(9, tzinfo=zoneinfo.ZoneInfo("Europe/Rome"))))
     assert "a time loses its zone" in caplog.text
     caplog.clear()
+
+
+async def test_a_context_may_hold_a_time_in_the_hour_that_a_zone_repeats(caplog):
+    async def act(calendar, _):
+        calendar.starts.append(late)
+
+    async def shop(_):
+        await ask(calendar := Calendar([], [early]))
+        return [each.timestamp() for each in calendar.starts]
+
+    early = datetime.datetime(2027, 10, 31, 2, 30, tzinfo=zoneinfo.ZoneInfo("Europe/Berlin"))
+    ask, late = asker("pydantic-ai", act, 1), early.replace(fold=1)
+    assert await result_of(shop) == [early.timestamp(), late.timestamp()]
+    caplog.clear()

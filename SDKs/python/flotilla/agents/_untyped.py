@@ -7,7 +7,8 @@ import functools
 import importlib
 import inspect
 import typing
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from datetime import timezone
 from enum import Enum
 from types import ModuleType
 from typing import Any
@@ -18,9 +19,10 @@ from .. import _converters
 from .._decoding import convert, decoder, parse
 from .._differences import walk
 from .._encoding import encode
+from .._equal_values import has_zone
 from .._execution import running
 from .._guard import allow_io
-from ._aliases import parts_of
+from ._aliases import copied, parts_of
 
 _SEQUENCES: dict[str, Any] = {"list": list, "tuple": tuple, "set": set}
 _CONSTANT = ModuleType | str | int | float | Enum | None
@@ -45,6 +47,12 @@ def _fields_of(part: object) -> dict[str, object] | None:
     return parts_of(part) if dataclasses.is_dataclass(part) else None
 
 
+def _with_offsets(parts: Iterable[Any]) -> dict[int, Any]:
+    """Replaces the times in an hour that their zone repeats or skips, by ID. Those equal no time of another zone."""
+    pairs = ((each, each.replace(tzinfo=timezone(each.utcoffset()), fold=0)) for each in parts if has_zone(each))
+    return {id(each): fixed for each, fixed in pairs if each != fixed}
+
+
 def behaves_alike(value: object, back: object, kept: Collection[int] = ()) -> bool:
     """Whether a restored value is equal, and its containers act in the same way. `kept` has IDs that do not count."""
 
@@ -53,6 +61,9 @@ def behaves_alike(value: object, back: object, kept: Collection[int] = ()) -> bo
         return type(part), getattr(part, "maxlen", None), factory if isinstance(factory, type) else bool(factory)
 
     parts = [*walk(value)]
+    if offsets := _with_offsets(part for _, part in parts):
+        value = copied(value, offsets)
+        parts, kept = [*walk(value)], {*kept, *(id(offsets[each]) for each in kept if each in offsets)}
     special = [each for each in parts if isinstance(each[1], (*_MAPPINGS, collections.deque))]
     # The application's `==` may ignore fields.
     objects = [(path, fields) for path, part in parts if (fields := _fields_of(part))]
