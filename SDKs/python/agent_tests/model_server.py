@@ -24,6 +24,8 @@ class ModelServer(ThreadingHTTPServer):
         self.failures: list[tuple[int, dict[str, str]]] = []
         #: The next messages and their finish reasons, in place of the script's.
         self.replies: list[tuple[dict[str, Any], str]] = []
+        #: The next outputs of the Responses API.
+        self.outputs: list[list[dict[str, Any]]] = []
         #: The number of streams that end before their first chunk.
         self.empty = 0
         #: The number of streams that end cleanly, but without a finish reason.
@@ -105,7 +107,9 @@ class _Handler(BaseHTTPRequestHandler):
         """The Responses API reasons and calls the first tool, and then answers with its result."""
         last, common = request["input"][-1], {"id": "item", "status": "completed"}
         events: list[dict[str, Any]] = []
-        if "output" in last or not request.get("tools"):
+        if self.server.outputs:
+            output = self.server.outputs.pop(0)
+        elif "output" in last or not request.get("tools"):
             last = {"output": "Done: "} | last
             text = {"type": "output_text", "text": last["output"], "annotations": []}
             output = [common | {"type": "message", "role": "assistant", "content": [text]}]

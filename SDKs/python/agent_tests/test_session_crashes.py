@@ -1,9 +1,10 @@
-"""A crash between a write to a session of the OpenAI Agents SDK and the record of its step."""
+"""A session of the OpenAI Agents SDK, after a crash between a write and its record, or after a retry."""
 
 import asyncio
 import contextlib
 
 import agents
+import openai
 import pytest
 
 import flotilla
@@ -94,3 +95,39 @@ async def test_a_limited_read_does_not_make_an_equal_message_a_repeat(server):
         await memory.add_items([message] * 2)
         await after_crash(ask, memory)
         assert await memory.get_items() == [message] * 3
+
+
+async def test_a_session_keeps_each_call_with_its_reasoning_after_a_retry(server):
+    @openai_agents.tool
+    @agents.function_tool(failure_error_function=None)
+    async def book() -> None:
+        while "tool:look" not in [each["name"] for each in (await (await runs).describe())["steps"]]:
+            await asyncio.sleep(0.01)
+        if errors:
+            raise errors.pop()
+
+    @openai_agents.tool
+    async def look() -> None:
+        pass
+
+    @flotilla.workflow
+    async def chat() -> None:
+        await openai_agents.run(agent, "hi", session=openai_agents.session(memory))
+
+    def items(name):
+        call = {"type": "function_call", "id": name, "call_id": name, "name": name, "arguments": "{}"}
+        return [{"type": "reasoning", "id": f"to {name}", "summary": []}, call]
+
+    server.outputs, errors = [items("book") + items("look")], [ConnectionError()]
+    runs = asyncio.get_running_loop().create_future()
+    with contextlib.closing(agents.SQLiteSession("ann")) as memory:
+        async with asyncio.timeout(30), openai.AsyncOpenAI() as client, flotilla.Node([chat], memory=True) as node:
+            model = openai_agents.model(agents.OpenAIResponsesModel("mock", client), stream=False)
+            agent = runners.shop(tools=[book, look]).clone(model=model)
+            runs.set_result(run := await node.start(chat))
+            with pytest.raises(flotilla.RunFailed):
+                await run.result()
+            await run.retry()
+            await run.result()
+        stored = [each["id"] for each in await memory.get_items() if each.get("type") in ("reasoning", "function_call")]
+    assert stored == ["to look", "look", "to book", "book"]

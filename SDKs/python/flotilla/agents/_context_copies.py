@@ -283,9 +283,7 @@ class ContextCopy:
             encode(value)
         except Unencodable as cause:
             remedy += f" ({cause})"
-        remedy = (
-            remedy if self._is_copy else "that context had no members with JSON, so use a dataclass with such fields"
-        )
+        remedy = remedy if self._is_copy else "use a dataclass whose fields have JSON, without infinity or NaN"
         raise Unencodable(
             f"a tool has changed {name!r} of its context to a value that a replay cannot restore; "
             + ("that context counts as a client, so use a dataclass" if is_client(own) else remedy)

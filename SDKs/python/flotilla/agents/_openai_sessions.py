@@ -29,12 +29,17 @@ def _key(item: Any) -> list[Any]:
 
 
 def _keys(items: list[Any]) -> list[list[Any]]:
-    """Numbers the items of each kind that are no calls. Their content may differ in a replay."""
+    """Identifies the items of a write, of which a failed agent saves only some. Texts may differ in a replay."""
+    kinds, following = [], None
+    for each in reversed(items):
+        # Reasoning belongs to the next item, and its own ID may be omitted.
+        if each.get("type") != "reasoning":
+            following = each.get("role") or each.get("call_id") or each.get("id")
+        kinds.append((each.get("type"), following))
     numbers = collections.defaultdict[object, Iterator[int]](itertools.count)
-    kinds = [(each.get("type"), each.get("role")) for each in items]
     return [
         _key(each) if "call_id" in each else [kind[0], f"{kind[1]} {next(numbers[kind])}"]
-        for each, kind in zip(items, kinds, strict=True)
+        for each, kind in zip(items, reversed(kinds), strict=True)
     ]
 
 
