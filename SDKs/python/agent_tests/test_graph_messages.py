@@ -7,7 +7,7 @@ import pytest
 from langchain.agents import AgentState, create_agent
 from langchain_core.messages import AIMessage, AnyMessage, HumanMessage, RemoveMessage, ToolMessage
 from langgraph.graph import START, MessagesState, StateGraph
-from langgraph.prebuilt import ToolRuntime
+from langgraph.prebuilt import ToolNode, ToolRuntime
 from langgraph.types import Command, Send
 
 import flotilla
@@ -171,3 +171,20 @@ async def test_a_past_handoff_keeps_a_single_message_that_a_deploy_has_removed()
     graph = StateGraph(MessagesState).add_node("triage", create_agent(chat(), [act])).add_edge(START, "triage")
     graph.add_node("billing", lambda given: {"messages": [("user", f"got {given['first'].content}")]})
     assert (await after_deploy(graph.compile(), ["old"], []))[-1] == "got old"
+
+
+async def test_parallel_handoffs_of_a_tool_node_all_reach_the_outer_graph():
+    @tool
+    def transfer(place: str) -> Command:
+        """Hands off."""
+        return Command(goto=[Send("book", {"messages": [place]})], graph=Command.PARENT)
+
+    async def ask(_):
+        calls = [{"name": "transfer", "args": {"place": each}, "id": each} for each in ("flight", "hotel")]
+        state = await graph.ainvoke({"messages": [AIMessage("", tool_calls=calls)]})
+        return [each.text for each in state["messages"][1:]]
+
+    boss = StateGraph(MessagesState).add_node(ToolNode([transfer])).add_edge(START, "tools").compile()
+    builder = StateGraph(MessagesState).add_node("boss", boss).add_node("book", lambda state: state)
+    graph = builder.add_edge(START, "boss").compile()
+    assert await result_of(ask) == await ask("") == ["flight", "hotel"]

@@ -19,7 +19,7 @@ from .._calls import Call
 from .._continuation import is_shielded
 from .._encoding import warn
 from .._error_classes import causes
-from .._execution import required
+from .._execution import required, running
 from .._transcript_versions import enclosing_readers
 from ..errors import FlotillaError, OutcomeUnknown, ResultTooLarge, RunCancelled, Unencodable, WrongState
 from ._replay import settled
@@ -323,6 +323,9 @@ def noting() -> Iterator[None]:
     try:
         yield
     except Exception as problem:
+        # Middleware would take refused I/O for a failure of the call.
+        if (execution := running()) is not None and not execution.is_over:
+            execution.pause_if_refused(problem)
         ends_agent(problem)
         raise
 

@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import functools
 import json
+import weakref
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any, NoReturn, Protocol
@@ -33,7 +34,7 @@ from ._captures import watching_captures
 from ._context import Changes
 from ._context_copies import ContextCopy, lost
 from ._context_locks import access, await_writers, behind_writers, leave_places, lock_holders, lock_of, takes_turns
-from ._decisions import decisions, loss_of, lost_argument
+from ._decisions import decisions, loss_of, lost_argument, starting_call
 from ._equal_requests import check_captures
 from ._errors import CallFailed, original, restore, without_inputs
 from ._events import (
@@ -52,7 +53,7 @@ from ._left_threads import watching_tasks, watching_threads
 from ._outlines import outline
 from ._overtaken import Turn
 from ._repeated_keys import Repeats, own_part
-from ._replay import digest, retried_failures, settled
+from ._replay import digest, local, retried_failures, settled
 from ._retries import retry_after
 from ._tool_threads import thread_slot
 from ._withdrawals import emit_in_step
@@ -408,6 +409,19 @@ async def call_tool(
                 await turn.note_failure(changes)
             raise
 
+    async def at_most_once(turn: Turn | None) -> Any:
+        succeeded = local("succeeded calls", weakref.WeakKeyDictionary[Any, object])
+        if (made := starting_call.get()) is not None and succeeded.get(made) == (call.name, agent):
+            raise WrongState(
+                f"at-most-once tool '{call.name}' has succeeded, and its agent starts the same call again; "
+                "give the code that fails after the call a retry of its own"
+            )
+        with unrepeated(call.name, identity[1]):
+            result = await as_step(turn)
+        if made is not None and show and (shown := show(result)) and not shown[1]:
+            succeeded[made] = call.name, agent
+        return result
+
     async def run() -> Any:
         start = required("a tool").time()
         try:
@@ -428,8 +442,7 @@ async def call_tool(
                         proceed()
                         return await announced()
                 await check_captures(call.name, digest(identity), closure)
-                with unrepeated(call.name, identity[1]) if options.at_most_once else contextlib.nullcontext():
-                    return await as_step(turn)
+                return await (at_most_once if options.at_most_once else as_step)(turn)
         except Exception as problem:
             decisions().note_failure()
             if show and not any(isinstance(link, (RunCancelled, *waits)) for link in _error_classes.causes(problem)):

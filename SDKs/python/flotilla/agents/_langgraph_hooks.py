@@ -35,7 +35,7 @@ from langgraph.types import Command
 from .. import _attempts, _loop
 from .._execution import in_workflow, running
 from ..errors import WrongState
-from . import _langgraph_chains, _langgraph_numbers, _langgraph_sends
+from . import _langgraph_chains, _langgraph_numbers, _langgraph_refusals, _langgraph_sends
 from ._agent_runs import AgentRun, proceed
 from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
@@ -134,6 +134,10 @@ def _jitter(low: float, high: float) -> float:
 
 def _monotonic() -> float:
     return execution.time() if (execution := running()) else time.monotonic()
+
+
+def _time() -> float:
+    return execution.time() if (execution := running()) else time.time()
 
 
 def _now(zone: Any) -> datetime:
@@ -380,8 +384,9 @@ def install() -> None:
     vars(importlib.import_module("langgraph.pregel._loop"))["prepare_node_error_handler_task"] = _prepare_own_handler
     _langgraph_chains.install()
     _langgraph_numbers.install()
+    _langgraph_refusals.install()
     _langgraph_sends.install()
-    vars(_retry).update(_should_retry_on=should_retry_on, time=_Overlay(time, monotonic=_monotonic))
+    vars(_retry).update(_should_retry_on=should_retry_on, time=_Overlay(time, monotonic=_monotonic, time=_time))
     vars(_retry).update(_reset_interrupt_counter=prepare_retry, _arun_with_timeout=run_timed)
     vars(_retry).update(asyncio=_Overlay(asyncio, sleep=sleep))
     vars(_checkpoint).update(datetime=_Overlay(datetime, now=_now))

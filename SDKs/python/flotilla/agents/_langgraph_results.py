@@ -134,6 +134,10 @@ def load(recorded: dict[str, Any]) -> Any:
         except (TypeError, ValueError) as error:
             refuse(f"the recorded result of a tool does not fit this code: {error}")
         bare = with_set_fields(bare, recorded)
+        for each in bare if isinstance(bare, list) else [bare]:
+            if isinstance(each, Command) and each.graph == Command.PARENT:
+                # A `ToolNode` merges parallel handoffs only if they have this very string.
+                object.__setattr__(each, "graph", Command.PARENT)
     if "artifacts" not in recorded:
         return bare
     artifacts = (each and load(each) for each in recorded["artifacts"])
