@@ -16,7 +16,7 @@ struct ProcessArgumentsTests {
             guard !word.isEmpty, after.count == before.count, after.starts(with: stars) else { exit(1) }
             // Whoever asks for nothing to be hidden changes nothing.
             ProcessArguments.hide("")
-            exit(try Data(contentsOf: URL(fileURLWithPath: path)) == after ? 0 : 1)
+            guard try Data(contentsOf: URL(fileURLWithPath: path)) == after else { exit(1) }
         }
     }
 }
