@@ -185,10 +185,13 @@ async def test_a_variable_counts_with_the_value_that_it_has_at_the_call():
     declared = closure(lambda: session.get()["name"])
     assert await result_of(resumed(tool_for, ["ann", "bob"], ["ann", "bob"])) == "ann bob"
     assert ledger == ["ann", "bob"]
+    with pytest.raises(flotilla.RunFailed, match="captured variable"):
+        await result_of(resumed(tool_for, ["ann", "bob"], ["ann", "cy"]))
 
 
-async def test_another_request_id_makes_no_other_call(caplog):
-    assert await result_of(resumed(reading(contextvars.ContextVar("request_id")), ["r1"], ["r2"])) == "r1"
+@pytest.mark.parametrize("name", ["request_id", "log_fields", "attempt_number"])
+async def test_another_label_for_the_log_makes_no_other_call(name, caplog):
+    assert await result_of(resumed(reading(contextvars.ContextVar(name)), ["r1"], ["r2"])) == "r1"
     assert ledger == ["r1"]
     caplog.clear()
 

@@ -137,3 +137,18 @@ async def test_middleware_may_repeat_an_at_most_once_tool_that_has_returned_its_
     errors, declared = [ToolException("busy")], tool(pay, at_most_once=True)
     declared.handle_tool_error = True
     assert await result_of(output(create_agent(chat(), [declared], middleware=[again])), "pay") == "Done: paid"
+
+
+async def test_middleware_may_split_an_at_most_once_call():
+    @tool(at_most_once=True)
+    def cancel(order: str) -> None:
+        """Cancels."""
+        ledger.append(order)
+
+    @middleware.wrap_tool_call
+    async def split(request, handler):
+        await handler(request)
+        return await handler(request.override(tool_call=request.tool_call | {"args": {"order": "A2"}}))
+
+    await result_of(output(create_agent(chat(), [cancel], middleware=[split])), "cancel")
+    assert ledger == ["A1", "A2"]

@@ -173,3 +173,15 @@ async def test_the_answer_at_a_breakpoint_does_not_pass_another_one(option, answ
             assert reason in await reason_for_pause(run)
     assert paid == [1] * (reason is None)
     caplog.clear()
+
+
+async def test_an_id_that_is_derived_from_that_of_a_message_is_a_new_one():
+    async def body(_, wait):
+        first = (await graph.ainvoke({"messages": ["one"]}, THREAD))["messages"][0]
+        await wait()
+        state = await graph.ainvoke({"messages": [HumanMessage("two", id=f"{first.id}-2")]}, THREAD)
+        return [each.text for each in state["messages"]]
+
+    graph = chain("a")
+    async with deployed({}, {}, body) as run:
+        assert await run.result() == ["one", "two"]

@@ -165,15 +165,14 @@ CALLS = {
     "one index": ([delta(0, "1", A, "find"), delta(0, "2", B, "find")], "a, b"),
     "no index": ([delta(None, "1", A, "find"), delta(None, "2", "", "find"), delta(None, None, B)], "a, b"),
     "no arguments": ([delta(0, "1", "", "find"), delta(0, "2", B, "find")], "none, b"),
+    "in parts": ([delta(0, "1", "", "find"), delta(0, "2", B[:5], "find"), delta(0, None, B[5:])], "none, b"),
     "in turns": ([delta(0, "1", "", "find"), delta(0, "2", B, "find"), delta(0, "1", A)], "a, b"),
     "taken index": ([delta(0, "1", A, "find"), delta(0, "2", B, "find"), delta(1, "3", A, "find")], "a, b, a"),
     "an ID for each chunk": ([delta(0, "1", A[:5], "find"), delta(0, "2", A[5:])], "a"),
 }
 
 
-@pytest.mark.parametrize(
-    "deltas", [[("1", A[:5]), ("2", A[5:])], [("1", A), (None, "\n")], [("1", ""), ("2", A[:5]), ("3", A[5:])]]
-)
+@pytest.mark.parametrize("deltas", [[("1", A[:5]), ("2", A[5:])], [("1", A), (None, "\n")]])
 async def test_a_call_stays_whole_if_a_server_repeats_its_name(deltas, server: ModelServer) -> None:
     server.replies = [({"tool_calls": [delta(0, *each, "find") for each in deltas]}, "tool_calls")]
     assert await result_of(SHOPS["openai-agents"](find), "hello") == "Done: a"

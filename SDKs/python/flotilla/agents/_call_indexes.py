@@ -36,8 +36,8 @@ class _Call:
         """Judges a chunk with a name. Some servers repeat that in each chunk, with a new ID or without any."""
         if not (id and self.id):
             return arguments.lstrip().startswith("{") and _is_complete(self.arguments)
-        latest = self.arguments or arguments
-        return name != self.name or not latest or _is_complete(latest)
+        is_open = self.arguments and not _is_complete(self.arguments) and not _is_complete(arguments)
+        return name != self.name or not is_open
 
 
 class _Calls:

@@ -410,16 +410,17 @@ async def call_tool(
             raise
 
     async def at_most_once(turn: Turn | None) -> Any:
-        succeeded = local("succeeded calls", weakref.WeakKeyDictionary[Any, object])
-        if (made := starting_call.get()) is not None and succeeded.get(made) == (call.name, agent):
+        by_call, made = local("succeeded calls", weakref.WeakKeyDictionary[Any, set[object]]), starting_call.get()
+        succeeded = set[object]() if made is None else by_call.setdefault(made, set())
+        if (own := (call.name, identity[1], agent)) in succeeded:
             raise WrongState(
                 f"at-most-once tool '{call.name}' has succeeded, and its agent starts the same call again; "
                 "give the code that fails after the call a retry of its own"
             )
         with unrepeated(call.name, identity[1]):
             result = await as_step(turn)
-        if made is not None and show and (shown := show(result)) and not shown[1]:
-            succeeded[made] = call.name, agent
+        if show and (shown := show(result)) and not shown[1]:
+            succeeded.add(own)
         return result
 
     async def run() -> Any:

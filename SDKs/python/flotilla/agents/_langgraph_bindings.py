@@ -67,8 +67,8 @@ def _parts(value: Any) -> Any:
 
 
 class _Description:
-    def __init__(self) -> None:
-        self._room = _VALUES_MAX
+    def __init__(self, occasion: object) -> None:
+        self._room, self._occasion = _VALUES_MAX, occasion
 
     def of(self, value: object, depth: int = 0) -> object:
         self._room -= 1
@@ -83,7 +83,7 @@ class _Description:
             # An object that outlives a run of the node may change, and is still the same. The entry keeps it alive.
             room = self._room
             _, content, cost = local(
-                ("binding", id(value)), lambda: (value, self._content(value, depth), room - self._room)
+                ("binding", id(value), self._occasion), lambda: (value, self._content(value, depth), room - self._room)
             )
             self._room = room - cost
             return content
@@ -95,9 +95,9 @@ class _Description:
         return digest([len(parts), [[self.of(name, depth), self.of(item, depth + 1)] for name, item in sample]])
 
 
-def description_of(value: object) -> str:
-    """Returns a digest that holds only within one execution."""
-    return digest(_Description().of(value))
+def description_of(value: object, occasion: object = None) -> str:
+    """Returns a digest that holds only within one execution. An object keeps its first one for each occasion."""
+    return digest(_Description(occasion).of(value))
 
 
 def binding_of(tool: BaseTool) -> str:

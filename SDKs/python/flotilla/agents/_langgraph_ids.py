@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import importlib
+import re
 import uuid
 import weakref
 from collections.abc import Iterator
@@ -28,7 +29,8 @@ _stamped = weakref.WeakValueDictionary[int, BaseMessage]()
 
 #: The ID of a message starts with so many digits of the seed, and that of a checkpoint ends with those of its path.
 _SEED_DIGITS, _PATH_DIGITS = 8, 12
-_DEPTH_MAX, _ID_LENGTH_MAX = 8, 39
+_DEPTH_MAX = 8
+_ID = re.compile("(lc_)?[0-9a-f-]{36}")
 
 
 def is_replayed() -> bool:
@@ -69,7 +71,7 @@ def _bare(id: object) -> str:
 def _own_ids_in(value: object, prefix: str, seen: set[int], depth: int = 0) -> Iterator[str]:
     if isinstance(value, BaseMessage):
         value = None if _stamped.get(id(value)) is value else value.id
-    if isinstance(value, str) and len(value) <= _ID_LENGTH_MAX and _bare(value).startswith(prefix):
+    if isinstance(value, str) and _ID.fullmatch(value) and _bare(value).startswith(prefix):
         yield _bare(value)
     elif depth < _DEPTH_MAX and id(value) not in seen and not isinstance(value, type) and (parts := parts_of(value)):
         seen.add(id(value))

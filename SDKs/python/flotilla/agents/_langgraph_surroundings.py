@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import inspect
+import itertools
 import re
 import types
 from contextvars import Context, ContextVar, copy_context
@@ -15,15 +16,14 @@ from ._langgraph_bindings import description_of
 from ._langgraph_inputs import words_of
 from ._merges import MISSING
 from ._outlines import is_of_application
+from ._replay import digest, local
 from ._sources import attribute_of, free_value, package_of
 
 #: Begin the keys that LangChain and LangGraph add.
 _INTERNAL = ("langgraph_", "lc_", "ls_", "checkpoint_", "__")
 #: Matches the names of values that usually only label a log or a trace.
 _TRACING = re.compile(
-    r"(?<![a-z])((req(uest)?|trace|span|correlation)[ _.-]?id|logger)(?![a-z])"
-    r"|^(current_)?(trace|tracing|span|log(ging)?|attempt)(_(context|ctx|var))?$",
-    re.I,
+    r"(?<![a-z])(req(uest)?[ _.-]?id|(trace|tracing|span|correlation|log(ger|ging)?|attempt)(id)?)(?![a-z])", re.I
 )
 _VISITS_MAX = 200
 
@@ -95,12 +95,15 @@ class Surroundings:
         values = {each: self._variables.get(each, _default_of(each)) for each in own} | self._metadata
         return {key: item for key, item in values.items() if item is not MISSING and item is not self._context}
 
-    def binding(self) -> str:
-        """Describes the values that the tool's source names, as they are now."""
+    def binding(self, run: Any) -> str:
+        """Describes the values that the tool's source names. A node may change one in place between its calls."""
         values = {} if self._call.call_id else self._values(self._named)
-        return "".join(
-            sorted(description_of([_name_of(key), item]) for key, item in values.items() if self._is_binding(key))
-        )
+        if not (named := [[_name_of(key), item] for key, item in values.items() if self._is_binding(key)]):
+            return ""
+        call = digest(self._call)
+        # The entry keeps the run alive, so that its ID stays unique.
+        occasion = run.task_id, call, next(local(("equal calls", id(run), call), lambda: (run, itertools.count()))[1])
+        return "".join(sorted(description_of(each, occasion) for each in named))
 
     def warn_of_changes(self, earlier: "Surroundings") -> None:
         """Precedes the reuse of an earlier call."""

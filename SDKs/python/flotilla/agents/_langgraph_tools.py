@@ -195,7 +195,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         binding += binding_of(inner) if is_local and is_remembered else ""
         source, context = _source_of(self), context_of(config, tool_input)
         surroundings = Surroundings(call, source, config, context)
-        binding += binding_of_copy(self, wrapped) + surroundings.binding() if is_remembered else ""
+        binding += binding_of_copy(self, wrapped) + surroundings.binding(run_of(node)) if is_remembered else ""
         # Settings stay out of the step's fingerprint, because a deploy may rotate a key among them.
         identity = digest(
             [visible, injected, None if is_local else id(inner), {} if call.call_id else _own_settings(config)]

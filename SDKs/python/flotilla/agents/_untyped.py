@@ -62,7 +62,7 @@ def behaves_alike(value: object, back: object, kept: Collection[int] = ()) -> bo
 
     parts = [*walk(value)]
     if offsets := _with_offsets(part for _, part in parts):
-        value = copied(value, offsets)
+        value, back = copied(value, offsets), copied(back, _with_offsets(part for _, part in walk(back)))
         parts, kept = [*walk(value)], {*kept, *(id(offsets[each]) for each in kept if each in offsets)}
     special = [each for each in parts if isinstance(each[1], (*_MAPPINGS, collections.deque))]
     # The application's `==` may ignore fields.
