@@ -71,7 +71,90 @@ async def test_parallel_appends_to_one_member_are_merged():
     assert sorted(await final_data(Replaced, lambda: ["z"], *tools)) == ["a", "b", "z"]
 
 
-async def test_an_edit_is_kept_if_it_ends_after_that_of_a_later_call():
+@pytest.fixture
+def hidden_edits(monkeypatch):
+    """Lets calls overlap, as if their source did not show their edits."""
+    monkeypatch.setattr("flotilla.agents._writers._Search.visit", lambda *_, **__: True)
+    _encoding.warn.cache_clear()
+
+
+@pytest.mark.parametrize("gets_member", [False, True])
+async def test_a_call_sees_the_edits_of_earlier_ones(gets_member):
+    def refund(paid):
+        if sum(paid) < 100:
+            paid.append(60)
+
+    assert await final_data(Replaced, list, *(editor(name, refund, gets_member) for name in "abc")) == [60, 60]
+
+
+async def test_a_call_that_only_reads_waits_for_an_earlier_edit():
+    @tool
+    async def count(runtime: ToolRuntime) -> None:
+        """Counts."""
+        seen.append(len(runtime.state["data"]))
+
+    seen = []
+    await final_data(Replaced, list, editor("add", lambda cart: cart.append(1)), count)
+    assert seen == [1]
+
+
+async def test_calls_that_return_new_values_overlap():
+    def searcher(name):
+        async def search(runtime: ToolRuntime) -> Command:
+            """Searches."""
+            await barrier.wait()
+            found = {name: len(runtime.state["data"]) + len(runtime.state["messages"][-1].tool_calls)}
+            return Command(update={"data": found, "messages": [ToolMessage("ok", tool_call_id=runtime.tool_call_id)]})
+
+        return tool(name)(search)
+
+    barrier = asyncio.Barrier(2)
+    assert await final_data(Merged, dict, *map(searcher, "ab")) == {"a": 2, "b": 2}
+
+
+async def test_an_edit_is_kept_if_the_update_is_a_changed_copy():
+    def adder(name):
+        async def add(runtime: ToolRuntime) -> Command:
+            """Adds."""
+            (order := runtime.state["data"])["items"].append(name)
+            message = ToolMessage("ok", tool_call_id=runtime.tool_call_id)
+            return Command(update={"data": order | {"status": "edited"}, "messages": [message]})
+
+        return tool(name)(add)
+
+    order = await final_data(Replaced, lambda: {"items": []}, *map(adder, "abc"))
+    assert order == {"items": ["a", "b", "c"], "status": "edited"}
+
+
+async def test_a_redone_edit_follows_those_that_have_waited_for_it():
+    def flaky(cart):
+        if errors:
+            raise errors.pop()
+        cart.append("a")
+
+    async def act(state):
+        calls = [{"name": name, "args": {}, "id": name} for name in "ab"]
+        each = [node.ainvoke({**state, "messages": [AIMessage("", tool_calls=[call])]}) for call in calls]
+        for outcome in await asyncio.gather(*each, return_exceptions=True):
+            if isinstance(outcome, Exception):
+                raise outcome
+        return {"data": state["data"]}
+
+    @flotilla.workflow
+    async def shop() -> list[str]:
+        return (await graph.ainvoke({"messages": [], "data": []}))["data"]
+
+    errors, node = [ConnectionError()], ToolNode([editor("a", flaky), editor("b", lambda cart: cart.append("b"))])
+    graph = StateGraph(Replaced).add_node(act).add_edge(START, "act").compile()
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as host:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await host.start(shop)).result()
+        await run.retry()
+        assert await run.result() == ["b", "a"]
+
+
+@pytest.mark.usefixtures("hidden_edits")
+async def test_an_edit_is_kept_if_it_ends_after_that_of_a_later_call(caplog):
     @tool
     async def slow(runtime: ToolRuntime) -> Command:
         """Edits."""
@@ -95,8 +178,11 @@ async def test_an_edit_is_kept_if_it_ends_after_that_of_a_later_call():
     has_returned, fast = asyncio.Event(), editor("fast", lambda cart: cart.append("fast"))
     agent = create_agent(chat(), [slow, fast], state_schema=Replaced, middleware=[Release()])
     assert await result_of(ask, "slow fast") == ["fast", "slow"]
+    assert "tool 'slow' has edited the state without seeing" in caplog.text
+    caplog.clear()
 
 
+@pytest.mark.usefixtures("hidden_edits")
 async def test_parallel_calls_may_set_the_same_flag(caplog):
     tools = [editor(name, lambda data, name=name: data.update({name: 1, "dirty": True})) for name in "ab"]
     assert await final_data(Merged, dict, *tools) == {"a": 1, "b": 1, "dirty": True}
@@ -104,6 +190,7 @@ async def test_parallel_calls_may_set_the_same_flag(caplog):
     caplog.clear()
 
 
+@pytest.mark.usefixtures("hidden_edits")
 async def test_parallel_edits_of_one_value_are_refused():
     tools = [editor(name, lambda budget: budget.update(left=budget["left"] - 6)) for name in "ab"]
     with pytest.raises(flotilla.RunFailed, match="both changed 'data' of the state"):

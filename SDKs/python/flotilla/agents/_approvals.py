@@ -17,7 +17,7 @@ from .._session import path
 from .._shield import shield
 from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut
 from ._agent_runs import enclosing_origin, noting, origin, proceed
-from ._context_locks import Access, access
+from ._context_locks import Access, access, edits_state
 from ._decisions import decisions
 from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, events, recordable
 from ._replay import count, digest
@@ -69,9 +69,11 @@ async def approve(call: ToolCall, timeout: Duration | None, context: object = No
     return ApprovalAnswer("", True, "") if answer is None else answer
 
 
-async def denial(call: ToolCall, start: str, context: object = None, use: Access = None) -> ApprovalAnswer | None:
+async def denial(
+    call: ToolCall, start: str, context: object = None, use: Access = None, edits: bool = False
+) -> ApprovalAnswer | None:
     """Precedes each start of a tool. If an earlier execution has asked instead, that answer holds."""
-    while answer := await _decided(call, start, use, context):
+    while answer := await _decided(call, start, {"access": use} if edits else use, context):
         pass
     return answer
 
@@ -83,7 +85,8 @@ async def _decided(call: ToolCall, wanted: str, detail: Any, context: object) ->
         if decision == "ask":
             return await _ask(call.name, call.arguments, call.call_id, detail)
         # A deploy may edit a tool's body, and past calls must keep their order.
-        access.set(detail if decision == "step" else None)
+        edits_state.set(edits := decision == "step" and isinstance(detail, dict))
+        access.set(detail["access"] if edits else detail if decision == "step" else None)
         return None
 
 

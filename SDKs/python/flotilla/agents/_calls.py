@@ -349,12 +349,14 @@ async def call_tool(
     direct: str = "",
     is_blocking: bool = False,
     usage: Usage | None = None,
+    outer_turn: Callable[[str, str], contextlib.AbstractAsyncContextManager[Turn | None]] | None = None,
 ) -> Any:
     """Runs a tool between its two events, unless `show` is None. The exceptions in `waits` suspend it.
 
     `closure` is the function of a tool that workflow code has declared.
     `hidden` has the arguments that readers do not see. `is_blocking` stands for a plain `def`.
     `direct` has the digest of the arguments if no model has made the call.
+    `outer_turn` takes the call's name and identity, and encloses its turn with the context.
     """
     identity = (
         (origin.get(), has_stable_id and call.call_id),
@@ -370,6 +372,7 @@ async def call_tool(
     hides_delegates = options.inline and not shows_data
     # The tool's own task has no owner.
     agent = owner()
+    outer: Turn | None = None
 
     async def announced() -> Any:
         if show:
@@ -407,6 +410,8 @@ async def call_tool(
         except Exception:
             if turn is not None and not required("a tool").is_over:
                 await turn.note_failure(changes)
+            if outer is not None and not required("a tool").is_over:
+                await outer.note_failure(Changes(None))
             raise
 
     async def at_most_once(turn: Turn | None) -> Any:
@@ -455,4 +460,9 @@ async def call_tool(
                 await shield(emit_in_step(f"tool_error:{id}", *shown))
             raise
 
-    return await run_tool(call.name, identity[1], run, options.inline)
+    async def run_in_turn() -> Any:
+        nonlocal outer
+        async with outer_turn(call.name, digest(identity)) if outer_turn else contextlib.nullcontext() as outer:
+            return await run()
+
+    return await run_tool(call.name, identity[1], run_in_turn, options.inline)

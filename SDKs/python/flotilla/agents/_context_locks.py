@@ -18,6 +18,8 @@ Access = Literal["reads", "appends", "writes"] | list[str] | None
 lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders", default=())
 #: How the tool that starts in this task uses its context, according to its recorded decision.
 access: ContextVar[Access] = ContextVar("flotilla.access", default=None)
+#: Whether that tool may edit the state of its graph in place.
+edits_state = ContextVar("flotilla.edits_state", default=False)
 #: The turn that the running call has taken before its timeout, and so before the turn of its step.
 outer_turn: ContextVar["ContextLock | None"] = ContextVar("flotilla.outer_turn", default=None)
 #: The turns that an inline call keeps until its body waits.

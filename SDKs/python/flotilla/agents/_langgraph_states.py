@@ -19,8 +19,9 @@ from ..errors import WrongState
 from ._agent_runs import noting
 from ._aliases import Aliases, attributes_of, containers_of, copied, fill, parts_of
 from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
+from ._langgraph_results import dump, load
 from ._members import encoded_members, is_client, public_members
-from ._merges import Merge
+from ._merges import Merge, is_equal
 from ._outlines import is_opaque, outline
 from ._replay import local
 
@@ -40,8 +41,13 @@ class GivenState:
     """The injected arguments of one call, such as the state or a member of it, as they were at its start."""
 
     def __init__(self, given: dict[str, Any]) -> None:
-        self.bases = {name: _copy(item) for name, item in given.items()}
-        self._members = _members(given)
+        self._given = given
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Follows a wait for other calls."""
+        self.bases = {name: _copy(item) for name, item in self._given.items()}
+        self._members = members_in(self._given)
         self._aliases = {path: Aliases({path: item}) for path, item in self._members.items()}
 
     def merge(self, tool: str, result: object, edits: list[Any], key: object, run: object) -> None:
@@ -51,24 +57,29 @@ class GivenState:
         """
         first, first_run = local(("edited state", key), lambda: (self, run))
         first = self if first_run is run else first
-        bases, updates = _members(first.bases), _updates(result)
-        for path, place, name, moves in edits:
+        bases, updates = members_in(first.bases), _updates(result)
+        for path, place, name, moves, *apart in edits:
             if path not in bases or (own := self._members.get(path)) is None:
                 continue
             if first is self or first._members[path] is not own:
+                new, is_stale = load(apart[0]) if apart else updates[place][name], not is_equal(own, bases[path])
                 try:
-                    plan = Merge(self._aliases[path], moves, allows_equal=True).plan(
-                        path, bases[path], own, updates[place][name]
-                    )
+                    plan = Merge(self._aliases[path], moves, allows_equal=True).plan(path, bases[path], own, new)
                 except WrongState:
                     with noting():
                         raise WrongState(
                             f"tool '{tool}' and parallel code have both changed '{name}' of the state in place, and "
                             "the changes cannot be merged; give the tool inline=True, or keep that in the context"
                         ) from None
+                if is_stale and first is self:
+                    warn(
+                        f"tool '{tool}' has edited the state without seeing a parallel edit of '{name}', and both are "
+                        "merged; if it checks that value, give it inline=True, or keep the value in the context"
+                    )
                 if (merged := plan()) is not own:
                     fill(own, parts_of(merged) or {}, merged)
-            updates[place][name] = own
+            if not apart:
+                updates[place][name] = own
         for each in _commands(result):
             if isinstance(each.update, dict):
                 object.__setattr__(each, "update", update := _SharingUpdate(each.update))
@@ -83,7 +94,7 @@ class StateCopies:
         self.copies = {name: _copy(item, messages) for name, item in given.bases.items()}
         self._conversations = Conversations(self.copies)
         self._before = {name: _content(item) for name, item in self.copies.items()}
-        self._unwatched, self._members = _unwatched(self.copies), _members(self.copies)
+        self._unwatched, self._members = _unwatched(self.copies), members_in(self.copies)
         self._encoded = encoded_members(self._members)
         self._aliases = {path: Aliases({path: self._members[path]}) for path in self._encoded}
 
@@ -117,15 +128,27 @@ class StateCopies:
         return self._conversations.with_references(result) if _commands(result) else (result, {})
 
     def _edits(self, result: object) -> Iterator[list[Any]]:
+        """An edited member is recorded apart if no update equals it, because later calls must see the edit."""
+
+        def moves(path: str) -> object:
+            return self._aliases[path].moves({path: self._members[path]})[path]
+
         after = encoded_members({path: self._members[path] for path in self._encoded}) if _updates(result) else {}
-        changed = {path: data for path, data in after.items() if data != self._encoded[path]}
+        changed, carried = {path: data for path, data in after.items() if data != self._encoded[path]}, set[str]()
         for place, update in enumerate(_updates(result) if changed else ()):
             for name, data in encoded_members({k: v for k, v in update.items() if not is_conversation(v)}).items():
                 for path, own in ((each, self._members[each]) for each in changed):
                     is_named = path.partition(".")[2] in ("", name)
                     if is_named and changed[path] == data and type(update[name]) is type(own):
-                        yield [path, place, name, self._aliases[path].moves({path: own})[path]]
+                        carried.add(path)
+                        yield [path, place, name, moves(path)]
                         break
+        holders = {each.partition(".")[0] for each in carried}
+        others = [each for each in changed if each not in carried | holders and each.partition(".")[0] not in carried]
+        for path in others:
+            argument, _, name = path.partition(".")
+            if not name or argument not in others:
+                yield [path, None, name or argument, moves(path), dump(self._members[path])]
 
 
 def _commands(result: object) -> list[Command[Any]]:
@@ -142,7 +165,7 @@ def _copy(state: object, copies: dict[int, Any] | None = None) -> Any:
     return copied(state, messages | (copies or {}))
 
 
-def _members(given: dict[str, Any]) -> dict[str, Any]:
+def members_in(given: dict[str, Any]) -> dict[str, Any]:
     """Returns the containers that an update may carry, by their paths. An argument may be one member of the state."""
     members = dict(given)
     for name, item in given.items():

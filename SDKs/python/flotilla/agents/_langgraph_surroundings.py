@@ -33,8 +33,15 @@ def _words_in(function: Any) -> set[object]:
     return words_of(code) | {*code.co_freevars} if code else set()
 
 
-def _named_by(tool: object) -> set[object]:
+def named_by(tool: object) -> set[object]:
     """Returns the words and the context variables in a tool, and in the application's functions that it names."""
+    # An object of the application may refuse to be inspected.
+    with contextlib.suppress(Exception):
+        return _named_by(tool)
+    return set()
+
+
+def _named_by(tool: object) -> set[object]:
     named, pending, seen, package = set[object](), [(tool, set[object]())], set[int](), package_of(tool)
     for each, words in pending:
         if id(each) in seen or len(seen) > _VISITS_MAX:
@@ -79,10 +86,7 @@ class Surroundings:
 
     @functools.cached_property
     def _named(self) -> set[object]:
-        # An object of the application may refuse to be inspected.
-        with contextlib.suppress(Exception):
-            return _named_by(self._function)
-        return set()
+        return named_by(self._function)
 
     def _is_binding(self, source: object) -> bool:
         """Takes a variable or a key of the metadata. A call with a model's ID is the same in any surroundings."""

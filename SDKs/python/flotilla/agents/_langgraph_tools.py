@@ -48,6 +48,7 @@ from ._langgraph_messages import conversations, with_messages
 from ._langgraph_nodes import once
 from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
+from ._langgraph_state_turns import may_edit, state_turn
 from ._langgraph_states import GivenState, StateCopies
 from ._langgraph_streams import is_hidden
 from ._langgraph_surroundings import Surroundings
@@ -206,7 +207,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         async def start() -> Any:
             arguments = _arguments(self, tool_input, call) if options.inline else {}
             decision = "invalid" if arguments is None else "inline" if options.inline else "step"
-            if (refusal := await denial(call, decision, use=access_of(source, context))) is not None:
+            edits = decision == "step" and may_edit(source, _injected_in(tool_input, call))
+            if (refusal := await denial(call, decision, use=access_of(source, context), edits=edits)) is not None:
                 return _Denied(refusal)
             if options.at_most_once:
                 check_start(node, call.name, identity)
@@ -389,10 +391,10 @@ async def _call(
     is_blocking: bool,
     state: GivenState,
 ) -> Any:
-    context = context_of(config, input)
+    context, turn = context_of(config, input), functools.partial(state_turn, _states_in(input, call), state)
     if options.inline:
         body = functools.partial(execute, input, config=config)
-        return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))
+        return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,), outer_turn=turn)
 
     async def invoke() -> Any:
         given, own, states, checks = input, own_context.get(), StateCopies(state), []
@@ -449,4 +451,5 @@ async def _call(
         hidden=injected,
         direct="" if decisions().expects(call) else digest([call.arguments, _decisive(input, injected)]),
         is_blocking=is_blocking,
+        outer_turn=turn,
     )

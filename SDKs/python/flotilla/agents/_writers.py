@@ -94,8 +94,8 @@ def _is_immutable(value: object) -> bool:
 class _Search:
     """Follows a context through a tool, the application's functions that it calls, and its delegates."""
 
-    def __init__(self, tool: object, context: object) -> None:
-        self.context, self._seen = _Value(context, _Kind.PART), set[object]()
+    def __init__(self, tool: object, context: object, holders: Collection[str] = _HOLDERS) -> None:
+        self.context, self.holders, self._seen = _Value(context, _Kind.PART), holders, set[object]()
         self._packages = {
             package_of(tool.func if isinstance(tool, functools.partial) else tool),
             package_of(type(context)),
@@ -204,7 +204,7 @@ class _Body:
             case ast.Attribute(inner, name):
                 return (
                     self._search.context
-                    if name in _HOLDERS and self._may_hold(inner)
+                    if name in self._search.holders and self._may_hold(inner)
                     else self._member(self._value(inner), name)
                 )
             case ast.Subscript(inner, key) | ast.Call(ast.Attribute(inner, "get"), [key, *_]):
@@ -393,3 +393,13 @@ def access_of(function: object, context: object) -> Access:
     if (search.writes and _can_change(context)) or (search.appends and search.reads):
         return "writes"
     return "appends" if search.appends else "reads"
+
+
+def may_change(function: object, state: object, parameter: str | None) -> bool:
+    """Whether a tool's source may change a graph's state, which it gets in a parameter, or else from its runtime."""
+    search = _Search(function, state, () if parameter else ("state",))
+    try:
+        is_followed = search.visit(function, [], {parameter: search.context} if parameter else {}, 0)
+    except Exception:
+        return True
+    return search.writes or search.appends or not is_followed
