@@ -306,3 +306,13 @@ async def test_an_approval_keeps_its_arguments_beside_a_number_that_the_engine_r
     async with started(lambda _: approval("pay", {"order": "A", "cents": 2**70}), replays=False) as run:
         (request,) = await events_of(run, flotilla.agents.ApprovalRequest, 1)
     assert request.arguments == {"order": "A", "cents": str(2**70)}
+
+
+def test_a_restored_http_error_has_as_much_of_its_url_as_its_text_shows() -> None:
+    request = httpx.Request("GET", "http://ann:SESAME@shop:81/hooks/SESAME")
+    recorded = _errors.CallFailed(httpx.ConnectError("refused", request=request), {}, "").raised
+    assert vars(_errors.restore(recorded).request) == {"method": "GET", "url": "http://shop:81"}
+    assert "SESAME" not in str(recorded)
+    with pytest.raises(httpx.HTTPStatusError) as caught:
+        httpx.Response(404, request=httpx.Request("GET", "http://shop/orders/1")).raise_for_status()
+    assert _errors.restore(_errors.CallFailed(caught.value, {}, "").raised).request.url == "http://shop/orders/1"

@@ -9,6 +9,7 @@ import json
 import os
 from types import SimpleNamespace
 from typing import Any
+from urllib.parse import urlsplit
 
 from pydantic_core import PydanticCustomError, ValidationError
 
@@ -122,6 +123,9 @@ def _describe(problem: Exception, size: int, body_max: int | None = None) -> dic
         # `text` would download the rest of a streamed response.
         if isinstance(body := getattr(vars(problem)["response"], "_content", None), bytes):
             described["body"] = _cut(body.decode(errors="replace"), body_max or size)
+    for name in "request", "_request":
+        with contextlib.suppress(KeyError, AttributeError, ValueError):
+            described["request"] = [name, *_describe_request(attributes[name], described["text"])]
     if isinstance(problem, OSError):
         members = {name: getattr(problem, name) for name in ("errno", "strerror", "filename", "filename2")}
         described["slots"] = {
@@ -132,6 +136,13 @@ def _describe(problem: Exception, size: int, body_max: int | None = None) -> dic
     if isinstance(problem, ExceptionGroup):
         described |= _describe_members(problem, size)
     return described
+
+
+def _describe_request(request: Any, text: str) -> list[str]:
+    """Returns the method and the URL. A path may be a secret, so it is kept only if the error's text shows it."""
+    parts = urlsplit(url := str(request.url))
+    host = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
+    return [_cut(str(request.method), _INPUT_MAX), url if url in text else _cut(host, _TEXT_MAX)]
 
 
 def _describe_members(group: ExceptionGroup[Exception], size: int) -> dict[str, Any]:
@@ -158,6 +169,9 @@ def _built(kind: type[Exception], args: list[Any], described: dict[str, Any]) ->
         vars(problem)["response"] = response = SimpleNamespace(status_code=described["status"], headers={})
         if (body := described.get("body")) is not None:
             response.text, response.json = body, functools.partial(json.loads, body)
+    if "request" in described:
+        name, method, url = described["request"]
+        vars(problem)[name] = SimpleNamespace(method=method, url=url)
     for slot, item in described.get("slots", {}).items():
         setattr(problem, slot, item)
     return problem
