@@ -158,6 +158,7 @@ def reading(variable, wraps=False):
 
 READERS = {
     "request": reading(contextvars.ContextVar("request_user")),
+    "log": reading(contextvars.ContextVar("log_group")),
     "closure": reading(contextvars.ContextVar("tenant", default="nobody")),
     "decorator": reading(contextvars.ContextVar("tenant"), wraps=True),
 }
@@ -178,10 +179,10 @@ async def test_a_variable_counts_with_the_value_that_it_has_at_the_call():
     def tool_for(name):
         if name == "ann":
             session.set({})
-        session.get()["name"] = name
+        session.get().update(name=name, elapsed=next(clock))
         return declared
 
-    session = contextvars.ContextVar("session")
+    session, clock = contextvars.ContextVar("session"), iter(range(1_000))
     declared = closure(lambda: session.get()["name"])
     assert await result_of(resumed(tool_for, ["ann", "bob"], ["ann", "bob"])) == "ann bob"
     assert ledger == ["ann", "bob"]

@@ -172,7 +172,9 @@ CALLS = {
 }
 
 
-@pytest.mark.parametrize("deltas", [[("1", A[:5]), ("2", A[5:])], [("1", A), (None, "\n")]])
+@pytest.mark.parametrize(
+    "deltas", [[("1", A[:5]), ("2", A[5:])], [("1", A), (None, "\n")], [("1", ""), ("2", A[:5]), ("3", A[5:])]]
+)
 async def test_a_call_stays_whole_if_a_server_repeats_its_name(deltas, server: ModelServer) -> None:
     server.replies = [({"tool_calls": [delta(0, *each, "find") for each in deltas]}, "tool_calls")]
     assert await result_of(SHOPS["openai-agents"](find), "hello") == "Done: a"

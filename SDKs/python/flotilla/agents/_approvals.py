@@ -17,7 +17,7 @@ from .._session import path
 from .._shield import shield
 from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut
 from ._agent_runs import enclosing_origin, noting, origin, proceed
-from ._context_locks import Access, access, edits_state
+from ._context_locks import Access, access, edits_state, state_objects
 from ._decisions import decisions
 from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, events, recordable
 from ._replay import count, digest
@@ -85,6 +85,7 @@ async def _decided(call: ToolCall, wanted: str, detail: Any, context: object) ->
         if decision == "ask":
             return await _ask(call.name, call.arguments, call.call_id, detail)
         # A deploy may edit a tool's body, and past calls must keep their order.
+        state_objects.set(())
         edits_state.set(edits := decision == "step" and isinstance(detail, dict))
         access.set(detail["access"] if edits else detail if decision == "step" else None)
         return None

@@ -16,6 +16,19 @@ from typing import Any
 _is_in_request = ContextVar("flotilla.is_in_request", default=False)
 
 
+def _function_of(delta: Any) -> Any:
+    return getattr(delta, "function", None) or getattr(delta, "custom", None)
+
+
+def _deltas_in(chunk: Any) -> list[tuple[object, Any]]:
+    """Returns the parts of tool calls, with the indexes of their choices."""
+    return [
+        (getattr(choice, "index", None), delta)
+        for choice in getattr(chunk, "choices", None) or ()
+        for delta in getattr(getattr(choice, "delta", None), "tool_calls", None) or ()
+    ]
+
+
 def _is_complete(arguments: str) -> bool:
     try:
         return arguments.rstrip().endswith("}") and isinstance(json.loads(arguments), dict)
@@ -32,12 +45,13 @@ class _Call:
     name: object
     arguments: str = ""
 
-    def ends_before(self, id: object, name: object, arguments: str) -> bool:
+    def ends_before(self, id: object, name: object, arguments: str, is_repeated: bool) -> bool:
         """Judges a chunk with a name. Some servers repeat that in each chunk, with a new ID or without any."""
         if not (id and self.id):
             return arguments.lstrip().startswith("{") and _is_complete(self.arguments)
-        is_open = self.arguments and not _is_complete(self.arguments) and not _is_complete(arguments)
-        return name != self.name or not is_open
+        # After a call without arguments, only the next chunk shows whether a part starts another call.
+        latest = self.arguments or (arguments if is_repeated else "")
+        return name != self.name or not latest or _is_complete(latest)
 
 
 class _Calls:
@@ -47,18 +61,20 @@ class _Calls:
         #: The one that the server has last continued comes last.
         self._calls: list[_Call] = []
 
-    def _continued_by(self, given: object, id: object, name: object, arguments: str) -> _Call | None:
+    def _continued_by(self, given: object, id: object, name: object, arguments: str, is_repeated: bool) -> _Call | None:
         calls = [each for each in reversed(self._calls) if each.given == given or (given is None and not name)]
         if id and (known := next((each for each in calls if each.id == id), None)):
             return known
-        return None if not calls or (name and calls[0].ends_before(id, name, arguments)) else calls[0]
+        return None if not calls or (name and calls[0].ends_before(id, name, arguments, is_repeated)) else calls[0]
 
-    def renumber(self, delta: Any) -> None:
-        function = getattr(delta, "function", None) or getattr(delta, "custom", None)
+    def renumber(self, delta: Any, following: Any) -> None:
+        function = _function_of(delta)
         given, id = getattr(delta, "index", None), getattr(delta, "id", None)
         name, arguments = getattr(function, "name", None), getattr(function, "arguments", None)
         arguments = arguments if isinstance(arguments, str) else ""
-        if call := self._continued_by(given, id, name, arguments):
+        if call := self._continued_by(
+            given, id, name, arguments, name == getattr(_function_of(following), "name", None)
+        ):
             self._calls = [each for each in self._calls if each is not call]
             if id and call.id not in (None, "", id):
                 delta.id = None
@@ -73,13 +89,23 @@ class _Calls:
 
 
 async def _renumbered(chunks: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
-    by_choice: dict[object, _Calls] = {}
+    """Holds each chunk with a call until the next one has arrived."""
+
+    def numbered(chunk: Any, following: Any) -> Any:
+        own = _deltas_in(chunk)
+        for (choice, delta), (_, later) in zip(own, [*own[1:], *_deltas_in(following), (None, None)], strict=False):
+            by_choice.setdefault(choice, _Calls()).renumber(delta, later)
+        return chunk
+
+    by_choice, held = dict[object, _Calls](), None
     async with contextlib.aclosing(chunks):
         async for chunk in chunks:
-            for choice in getattr(chunk, "choices", None) or ():
-                for delta in getattr(getattr(choice, "delta", None), "tool_calls", None) or ():
-                    by_choice.setdefault(getattr(choice, "index", None), _Calls()).renumber(delta)
-            yield chunk
+            if held is not None:
+                yield numbered(held, chunk)
+            if (held := chunk if _deltas_in(chunk) else None) is None:
+                yield chunk
+    if held is not None:
+        yield numbered(held, None)
 
 
 @functools.cache

@@ -33,7 +33,16 @@ from ._approvals import withdrawable
 from ._captures import watching_captures
 from ._context import Changes
 from ._context_copies import ContextCopy, lost
-from ._context_locks import access, await_writers, behind_writers, leave_places, lock_holders, lock_of, takes_turns
+from ._context_locks import (
+    access,
+    await_writers,
+    behind_writers,
+    edits_state,
+    leave_places,
+    lock_holders,
+    lock_of,
+    takes_turns,
+)
 from ._decisions import decisions, loss_of, lost_argument, starting_call
 from ._equal_requests import check_captures
 from ._errors import CallFailed, original, restore, without_inputs
@@ -349,14 +358,14 @@ async def call_tool(
     direct: str = "",
     is_blocking: bool = False,
     usage: Usage | None = None,
-    outer_turn: Callable[[str, str], contextlib.AbstractAsyncContextManager[Turn | None]] | None = None,
+    on_turn: Callable[[], object] = lambda: None,
 ) -> Any:
     """Runs a tool between its two events, unless `show` is None. The exceptions in `waits` suspend it.
 
     `closure` is the function of a tool that workflow code has declared.
     `hidden` has the arguments that readers do not see. `is_blocking` stands for a plain `def`.
     `direct` has the digest of the arguments if no model has made the call.
-    `outer_turn` takes the call's name and identity, and encloses its turn with the context.
+    `on_turn` precedes its step, once the earlier calls have made their changes.
     """
     identity = (
         (origin.get(), has_stable_id and call.call_id),
@@ -372,7 +381,6 @@ async def call_tool(
     hides_delegates = options.inline and not shows_data
     # The tool's own task has no owner.
     agent = owner()
-    outer: Turn | None = None
 
     async def announced() -> Any:
         if show:
@@ -410,8 +418,6 @@ async def call_tool(
         except Exception:
             if turn is not None and not required("a tool").is_over:
                 await turn.note_failure(changes)
-            if outer is not None and not required("a tool").is_over:
-                await outer.note_failure(Changes(None))
             raise
 
     async def at_most_once(turn: Turn | None) -> Any:
@@ -435,8 +441,8 @@ async def call_tool(
             has_to_wait = await await_writers(context) or (lock is not None and lock.locked())
             turn = Turn(lock, call.name, digest(identity), context) if lock and not options.inline else None
             async with lock or contextlib.nullcontext():
-                if (turn and await turn.give_way()) or has_to_wait:
-                    # The hooks after the previous call may change the context too.
+                if (turn and await turn.give_way()) or has_to_wait or edits_state.get():
+                    # After its turn, the previous call merges its edits, and its hooks may change the context.
                     await settled()
                     proceed()
                 if options.inline and lock is not None:
@@ -447,6 +453,7 @@ async def call_tool(
                     async with behind_writers(context):
                         proceed()
                         return await announced()
+                on_turn()
                 await check_captures(call.name, digest(identity), closure)
                 return await (at_most_once if options.at_most_once else as_step)(turn)
         except Exception as problem:
@@ -460,9 +467,4 @@ async def call_tool(
                 await shield(emit_in_step(f"tool_error:{id}", *shown))
             raise
 
-    async def run_in_turn() -> Any:
-        nonlocal outer
-        async with outer_turn(call.name, digest(identity)) if outer_turn else contextlib.nullcontext() as outer:
-            return await run()
-
-    return await run_tool(call.name, identity[1], run_in_turn, options.inline)
+    return await run_tool(call.name, identity[1], run, options.inline)

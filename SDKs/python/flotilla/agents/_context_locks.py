@@ -20,6 +20,8 @@ lock_holders: ContextVar[tuple[object, ...]] = ContextVar("flotilla.lock_holders
 access: ContextVar[Access] = ContextVar("flotilla.access", default=None)
 #: Whether that tool may edit the state of its graph in place.
 edits_state = ContextVar("flotilla.edits_state", default=False)
+#: That state and its members. A call has one turn for those and its context, because two could wait for each other.
+state_objects: ContextVar[Collection[object]] = ContextVar("flotilla.state_objects", default=())
 #: The turn that the running call has taken before its timeout, and so before the turn of its step.
 outer_turn: ContextVar["ContextLock | None"] = ContextVar("flotilla.outer_turn", default=None)
 #: The turns that an inline call keeps until its body waits.
@@ -36,7 +38,10 @@ class ContextLock:
 
     def __init__(self, queue: list["ContextLock"], objects: Collection[object], call: object = None) -> None:
         # The objects stay alive, so that their IDs stay unique.
-        self._queue, self._objects = queue, {id(each): each for each in objects}
+        self._queue, self._objects = queue, {id(each): each for each in objects if each is not None}
+        #: Those of a state that the call only reads. Such calls do not exclude each other.
+        self._read = {id(each): each for each in state_objects.get()}
+        self._objects |= self._read if edits_state.get() else {}
         self._holders, self._turn = lock_holders.get(), required("a tool").create_future()
         self._call, self._loans, self._outer = call, contextlib.ExitStack(), outer_turn.get()
         #: The locks that the call's step takes. The turn starts only while workflow code does not hold them.
@@ -44,7 +49,8 @@ class ContextLock:
 
     def _excludes(self, other: "ContextLock") -> bool:
         may_overlap = None not in (self._call, other._call) and self._call != other._call
-        return not (may_overlap or self._objects.keys().isdisjoint(other._objects.keys()))
+        pairs = (self._objects, other._objects), (self._objects, other._read), (self._read, other._objects)
+        return not (may_overlap or all(one.keys().isdisjoint(second.keys()) for one, second in pairs))
 
     def locked(self) -> bool:
         """Whether the call has to wait."""
@@ -126,7 +132,7 @@ def _has_lock(context: object) -> bool:
 
 def takes_turns(context: object) -> bool:
     """Whether later calls wait for the one that starts in this task."""
-    return access.get() not in (None, "reads") or _has_lock(context)
+    return access.get() not in (None, "reads") or _has_lock(context) or edits_state.get()
 
 
 def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None:
@@ -135,9 +141,9 @@ def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None
     An inline tool uses the object itself, and so passes no `call`.
     """
     has_lock = _has_lock(context)
-    if context is None or (call is None and not has_lock):
+    if (context is None and not edits_state.get()) or (call is None and not has_lock):
         return None
-    if has_lock or access.get() == "writes":
+    if has_lock or access.get() == "writes" or edits_state.get():
         turn = _writers_lock(context, use)
         if isinstance(names := access.get(), list):
             turn.needed = [
@@ -151,7 +157,8 @@ def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None
 
 async def await_writers(context: object, use: str = "step") -> bool:
     """Precedes a call that only reads, so that it sees the changes of earlier calls. Returns whether it has waited."""
-    if context is None or access.get() != "reads" or not _queue(use):
+    is_reader = bool(state_objects.get()) if context is None else access.get() == "reads"
+    if not is_reader or edits_state.get() or not _queue(use):
         return False
     if not (lock := _writers_lock(context, use)).locked():
         return False
@@ -162,7 +169,8 @@ async def await_writers(context: object, use: str = "step") -> bool:
 @contextlib.asynccontextmanager
 async def behind_writers(context: object, use: str = "step") -> AsyncIterator[None]:
     """Encloses an inline call without a lock, which can read the context in any way. See `leave_places`."""
-    if context is None or not _queue(use) or not (turn := _writers_lock(context, use, is_inline=True)).locked():
+    has_data = context is not None or state_objects.get()
+    if not has_data or not _queue(use) or not (turn := _writers_lock(context, use, is_inline=True)).locked():
         yield
         return
     outer = _places.get()

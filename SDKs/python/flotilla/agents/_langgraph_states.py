@@ -15,15 +15,15 @@ from langgraph.types import Command
 
 from .._encoding import warn
 from .._equal_values import SCALARS
-from ..errors import WrongState
+from ..errors import Unencodable, WrongState
 from ._agent_runs import noting
-from ._aliases import Aliases, attributes_of, containers_of, copied, fill, parts_of
+from ._aliases import LISTS, Aliases, attributes_of, containers_of, copied, fill, is_mutable, parts_of
 from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
-from ._langgraph_results import dump, load
-from ._members import encoded_members, is_client, public_members
-from ._merges import Merge, is_equal
+from ._members import assign, encoded_members, is_client, public_members
+from ._merges import MISSING, Merge, is_equal
 from ._outlines import is_opaque, outline
 from ._replay import local
+from ._untyped import behaves_alike, from_classes, with_classes
 
 
 class _SharingUpdate(dict[str, Any]):
@@ -38,17 +38,18 @@ class _SharingUpdate(dict[str, Any]):
 
 
 class GivenState:
-    """The injected arguments of one call, such as the state or a member of it, as they were at its start."""
+    """The injected arguments of one call, such as the state or a member of it, as they were at its turn."""
 
     def __init__(self, given: dict[str, Any]) -> None:
-        self._given = given
-        self.refresh()
+        self._given, self._is_taken = given, False
 
-    def refresh(self) -> None:
-        """Follows a wait for other calls."""
-        self.bases = {name: _copy(item) for name, item in self._given.items()}
-        self._members = members_in(self._given)
-        self._aliases = {path: Aliases({path: item}) for path, item in self._members.items()}
+    def take(self) -> "GivenState":
+        """Copies them at the first use, which follows the wait for other calls."""
+        if not self._is_taken:
+            self.bases = {name: _copy(item) for name, item in self._given.items()}
+            self._members, self._is_taken = members_in(self._given), True
+            self._aliases = {path: Aliases({path: item}) for path, item in self._members.items()}
+        return self
 
     def merge(self, tool: str, result: object, edits: list[Any], key: object, run: object) -> None:
         """Repeats the recorded edits, and makes the result carry the graph's own objects.
@@ -56,13 +57,20 @@ class GivenState:
         `key` identifies the call across the runs of its node, and `run` is the current one.
         """
         first, first_run = local(("edited state", key), lambda: (self, run))
+        self.take()
         first = self if first_run is run else first
-        bases, updates = members_in(first.bases), _updates(result)
+        bases, updates, assigned = members_in(first.bases), _updates(result), list[object]()
         for path, place, name, moves, *apart in edits:
-            if path not in bases or (own := self._members.get(path)) is None:
+            if moves is None and path in self._given:
+                assign(self._given[path], name, updates[place][name])
+                assigned.append(updates[place][name])
+            if moves is None or path not in bases or (own := self._members.get(path)) is None:
                 continue
             if first is self or first._members[path] is not own:
-                new, is_stale = load(apart[0]) if apart else updates[place][name], not is_equal(own, bases[path])
+                new, is_stale = (
+                    from_classes(apart[0]) if apart else updates[place][name],
+                    not is_equal(own, bases[path]),
+                )
                 try:
                     plan = Merge(self._aliases[path], moves, allows_equal=True).plan(path, bases[path], own, new)
                 except WrongState:
@@ -83,7 +91,7 @@ class GivenState:
         for each in _commands(result):
             if isinstance(each.update, dict):
                 object.__setattr__(each, "update", update := _SharingUpdate(each.update))
-                update.shared = [*self._members.values()]
+                update.shared = [*self._members.values(), *assigned]
 
 
 class StateCopies:
@@ -96,6 +104,7 @@ class StateCopies:
         self._before = {name: _content(item) for name, item in self.copies.items()}
         self._unwatched, self._members = _unwatched(self.copies), members_in(self.copies)
         self._encoded = encoded_members(self._members)
+        self._held = {name: _parts(item) for name, item in self.copies.items() if has_members(item)}
         self._aliases = {path: Aliases({path: self._members[path]}) for path in self._encoded}
 
     def check(self, tool: str, result: object) -> list[Any]:
@@ -121,13 +130,21 @@ class StateCopies:
         for path, data in _unwatched(self.copies).items():
             if self._unwatched.get(path, data) != data:
                 warn(f"{path} has changed while tool '{tool}' ran, and a replay will lack that; give it inline=True")
-        return [*self._edits(result)]
+        return [*self._edits(tool, result), *self._assignments(result)]
 
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
         """Returns the result to record, and what `with_messages` needs."""
         return self._conversations.with_references(result) if _commands(result) else (result, {})
 
-    def _edits(self, result: object) -> Iterator[list[Any]]:
+    def _assignments(self, result: object) -> Iterator[list[Any]]:
+        """Yields those to a whole state that the result carries. `_edits` has those to an argument without messages."""
+        for argument, before in self._held.items():
+            members = {} if argument in self._members else _parts(self.copies[argument])
+            new = {k: v for k, v in members.items() if before.get(k, MISSING) is not v and not is_conversation(v)}
+            for place, update in enumerate(_updates(result) if new else ()):
+                yield from ([argument, place, k, None] for k, v in new.items() if is_equal(update.get(k, MISSING), v))
+
+    def _edits(self, tool: str, result: object) -> Iterator[list[Any]]:
         """An edited member is recorded apart if no update equals it, because later calls must see the edit."""
 
         def moves(path: str) -> object:
@@ -148,7 +165,22 @@ class StateCopies:
         for path in others:
             argument, _, name = path.partition(".")
             if not name or argument not in others:
-                yield [path, None, name or argument, moves(path), dump(self._members[path])]
+                if (plain := _restorable(self._members[path])) is not None:
+                    yield [path, None, name or argument, moves(path), plain]
+                else:
+                    warn(f"tool '{tool}' has edited {path} in place, and parallel calls lack that; return that object")
+
+
+def _restorable(value: object) -> object:
+    with contextlib.suppress(ValueError, TypeError, Unencodable):
+        if behaves_alike(value, from_classes(plain := with_classes(value))):
+            return plain
+    return None
+
+
+def has_members(state: object) -> bool:
+    """Whether a tool can assign the members of an injected argument."""
+    return parts_of(state) is not None and is_mutable(state) and not isinstance(state, (*LISTS, set))
 
 
 def _commands(result: object) -> list[Command[Any]]:

@@ -10,6 +10,7 @@ from contextvars import Context, ContextVar, copy_context
 from typing import Any
 
 from .._encoding import warn
+from ._aliases import parts_of
 from ._events import ToolCall
 from ._globals import context_variables
 from ._langgraph_bindings import description_of
@@ -23,7 +24,9 @@ from ._sources import attribute_of, free_value, package_of
 _INTERNAL = ("langgraph_", "lc_", "ls_", "checkpoint_", "__")
 #: Matches the names of values that usually only label a log or a trace.
 _TRACING = re.compile(
-    r"(?<![a-z])(req(uest)?[ _.-]?id|(trace|tracing|span|correlation|log(ger|ging)?|attempt)(id)?)(?![a-z])", re.I
+    r"(?<![a-z])((req(uest)?|trace|span|correlation)[ _.-]?id|logger)(?![a-z])"
+    r"|^(current_)?(trace|tracing|span|log(ging)?|attempt)(_?(context|ctx|var|fields|extra|number|count|parent))?$",
+    re.I,
 )
 _VISITS_MAX = 200
 
@@ -34,7 +37,7 @@ def _words_in(function: Any) -> set[object]:
 
 
 def named_by(tool: object) -> set[object]:
-    """Returns the words and the context variables in a tool, and in the application's functions that it names."""
+    """Returns the code, words and context variables of a tool, and of the application's functions that it names."""
     # An object of the application may refuse to be inspected.
     with contextlib.suppress(Exception):
         return _named_by(tool)
@@ -58,7 +61,7 @@ def _named_by(tool: object) -> set[object]:
         if _is_own(each, package):
             seen.add(id(each))
             if inspect.isfunction(each):
-                named |= (words := _words_in(each))
+                named |= (words := _words_in(each)) | {each.__code__}
             find: Any = free_value if inspect.isfunction(each) else attribute_of
             pending += [(item, words) for name in sorted(map(str, words)) if (item := find(each, name)) is not None]
     return named
@@ -99,10 +102,16 @@ class Surroundings:
         values = {each: self._variables.get(each, _default_of(each)) for each in own} | self._metadata
         return {key: item for key, item in values.items() if item is not MISSING and item is not self._context}
 
+    def _read_in(self, value: object) -> object:
+        """Returns the members that the tool names, or else the whole value."""
+        return {key: item for key, item in (parts_of(value) or {}).items() if key in self._named} or value
+
     def binding(self, run: Any) -> str:
         """Describes the values that the tool's source names. A node may change one in place between its calls."""
         values = {} if self._call.call_id else self._values(self._named)
-        if not (named := [[_name_of(key), item] for key, item in values.items() if self._is_binding(key)]):
+        if not (
+            named := [[_name_of(key), self._read_in(item)] for key, item in values.items() if self._is_binding(key)]
+        ):
             return ""
         call = digest(self._call)
         # The entry keeps the run alive, so that its ID stays unique.

@@ -35,6 +35,7 @@ from ._calls import (
 )
 from ._connections import guard_connections
 from ._context import own_context
+from ._context_locks import state_objects
 from ._decisions import decisions
 from ._equal_requests import place_of
 from ._events import ApprovalAnswer, ToolCall, with_sorted_sets, without_iterators
@@ -48,8 +49,8 @@ from ._langgraph_messages import conversations, with_messages
 from ._langgraph_nodes import once
 from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
-from ._langgraph_state_turns import may_edit, state_turn
-from ._langgraph_states import GivenState, StateCopies
+from ._langgraph_state_edits import may_edit
+from ._langgraph_states import GivenState, StateCopies, has_members, members_in
 from ._langgraph_streams import is_hidden
 from ._langgraph_surroundings import Surroundings
 from ._mcp_errors import check_answered
@@ -271,7 +272,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 return outcome
             loaded = load(deepcopy(outcome))
             if places := outcome.get("places"):
-                loaded = with_messages(call.name, loaded, places, state.bases)
+                loaded = with_messages(call.name, loaded, places, state.take().bases)
             if edits := outcome.get("edits"):
                 state.merge(call.name, loaded, edits, run and (run.task_id, versioned), run)
             return loaded
@@ -391,10 +392,11 @@ async def _call(
     is_blocking: bool,
     state: GivenState,
 ) -> Any:
-    context, turn = context_of(config, input), functools.partial(state_turn, _states_in(input, call), state)
+    context, states = context_of(config, input), _states_in(input, call)
+    state_objects.set([*filter(has_members, states.values()), *members_in(states).values()])
     if options.inline:
         body = functools.partial(execute, input, config=config)
-        return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,), outer_turn=turn)
+        return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))
 
     async def invoke() -> Any:
         given, own, states, checks = input, own_context.get(), StateCopies(state), []
@@ -451,5 +453,5 @@ async def _call(
         hidden=injected,
         direct="" if decisions().expects(call) else digest([call.arguments, _decisive(input, injected)]),
         is_blocking=is_blocking,
-        outer_turn=turn,
+        on_turn=state.take,
     )

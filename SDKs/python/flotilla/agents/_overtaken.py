@@ -16,24 +16,21 @@ from ._replay import count, local, retried_failures
 class Turn:
     """The turn of a call that may change its context, or the state of its graph."""
 
-    def __init__(self, lock: ContextLock, tool: str, identity: str, context: object, kind: str = "context") -> None:
-        self._lock, self._tool, self._context, self._kind = lock, tool, context, kind
-        self._call = f"{identity}:{count(f'turn:{kind}:{identity}')}"
-
-    def _key(self, time: float) -> str:
-        return f"overtaken:{self._kind}:{time:.6f}"
+    def __init__(self, lock: ContextLock, tool: str, identity: str, context: object) -> None:
+        self._lock, self._tool, self._context = lock, tool, context
+        self._call = f"{identity}:{count(f'turn:{identity}')}"
 
     async def note_failure(self, changes: Changes) -> None:
         """Follows the failure of the call's step, before the turn ends."""
         if self._lock.has_waiters():
-            await decisions().fixed(self._key(required("a tool").time()), [self._call, changes.applied], 0)
+            await decisions().fixed(_key(required("a tool").time()), [self._call, changes.applied], 0)
 
     async def give_way(self) -> bool:
         """Precedes the step. Returns whether the call has waited for another turn."""
-        known, has_waited = local(("overtaken calls", self._kind), dict[float, Any]), False
+        known, has_waited = local("overtaken calls", dict[float, Any]), False
         for time in dict.fromkeys(retried_failures()):
             if time not in known:
-                known[time] = await decisions().fixed(self._key(time), None, 0)
+                known[time] = await decisions().fixed(_key(time), None, 0)
             if known[time] and known[time][0] == self._call:
                 (failed := Changes(self._context)).apply(known[time][1])
                 applied = Changes(self._context)
@@ -46,3 +43,7 @@ class Turn:
                     )
                 has_waited = True
         return has_waited
+
+
+def _key(time: float) -> str:
+    return f"overtaken:{time:.6f}"
