@@ -179,15 +179,26 @@ async def test_a_variable_counts_with_the_value_that_it_has_at_the_call():
     def tool_for(name):
         if name == "ann":
             session.set({})
-        session.get().update(name=name, elapsed=next(clock))
+        session.get()["name"] = name
         return declared
 
-    session, clock = contextvars.ContextVar("session"), iter(range(1_000))
+    session = contextvars.ContextVar("session")
     declared = closure(lambda: session.get()["name"])
     assert await result_of(resumed(tool_for, ["ann", "bob"], ["ann", "bob"])) == "ann bob"
     assert ledger == ["ann", "bob"]
     with pytest.raises(flotilla.RunFailed, match="captured variable"):
         await result_of(resumed(tool_for, ["ann", "bob"], ["ann", "cy"]))
+
+
+async def test_a_variable_counts_whole_although_the_tool_names_one_of_its_keys():
+    def tool_for(name):
+        headers.set({"tenant": "shop", "customer": name})
+        return declared
+
+    headers = contextvars.ContextVar("headers")
+    declared = closure(lambda: headers.get()["tenant"] + str(headers.get()))
+    with pytest.raises(flotilla.RunFailed, match="captured variable"):
+        await result_of(resumed(tool_for, ["ann"], ["bob"]))
 
 
 @pytest.mark.parametrize("name", ["request_id", "log_fields", "attempt_number"])

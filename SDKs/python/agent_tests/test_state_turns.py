@@ -7,17 +7,18 @@ from typing import Annotated, Any
 import pydantic
 import pytest
 from langchain.agents import AgentState, create_agent
+from langchain.agents.middleware import wrap_tool_call
 from langchain_core.messages import AIMessage, ToolMessage
 from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import ToolNode, ToolRuntime
 from langgraph.runtime import get_runtime
-from langgraph.types import Command
+from langgraph.types import Command, interrupt
 
 import flotilla
-from flotilla.langgraph import tool
+from flotilla.langgraph import checkpointer, tool
 from shops import result_of
 from test_graph_states import Merged, Replaced, editor, final_data
-from test_langgraph import chat
+from test_langgraph import THREAD, chat
 
 pytestmark = pytest.mark.flotilla
 
@@ -185,7 +186,10 @@ async def test_calls_that_only_iterate_over_the_state_overlap():
     async def search(runtime: ToolRuntime) -> Command:
         """Reads."""
         await barrier.wait()
-        return update(runtime, data={runtime.tool_call_id: [each["id"] for each in runtime.state["data"]["rows"]]})
+        hits = []
+        for each in runtime.state["data"]["rows"]:
+            hits.append(each["id"])
+        return update(runtime, data={runtime.tool_call_id: hits})
 
     barrier = asyncio.Barrier(2)
     assert len(await final_data(Merged, lambda: {"rows": [{"id": 1}]}, search, search)) == 3
@@ -226,3 +230,39 @@ async def test_a_call_sees_what_an_earlier_one_has_assigned_in_the_state():
 
     graph = StateGraph(Counted).add_node(ToolNode([add])).add_edge(START, "tools").compile()
     assert await result_of(ask) == await ask("") == [3, [1, 2, 3]]
+
+
+@dataclasses.dataclass
+class Budget:
+    paid: list[int]
+
+    def refund(self):
+        if sum(self.paid) < 100:
+            self.paid.append(60)
+
+
+async def test_a_call_sees_what_a_method_of_the_state_has_edited():
+    @tool
+    async def refund(runtime: ToolRuntime) -> Command:
+        """Edits."""
+        budget = runtime.state["data"]
+        budget.refund()
+        return update(runtime, data=budget)
+
+    assert await final_data(Replaced, lambda: Budget([]), refund, refund, refund) == {"paid": [60, 60]}
+
+
+async def test_a_resumed_call_keeps_the_edit_of_an_earlier_task():
+    @wrap_tool_call
+    async def review(request, handler):
+        result = await handler(request)
+        return result if request.tool_call["name"] == "add" or interrupt("Sure?") else None
+
+    async def ask(script):
+        await agent.ainvoke({"messages": [("user", script)], "data": [{"done": False}]}, THREAD)
+        return (await agent.ainvoke(Command(resume=True), THREAD))["data"]
+
+    add = editor("add", lambda todos: todos.append({"done": False}))
+    finish = editor("finish", lambda todos: todos[0].update(done=True))
+    agent = create_agent(chat(), [add, finish], state_schema=Replaced, middleware=[review], checkpointer=checkpointer())
+    assert await result_of(ask, "add finish") == [{"done": True}, {"done": False}]

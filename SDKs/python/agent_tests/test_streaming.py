@@ -191,3 +191,15 @@ async def test_parallel_calls_stay_apart_if_a_server_does_not_number_them(name: 
 
     ask = SHOPS[name](find)
     assert await result_of(outcomes) == {case: f"Done: {results}" for case, (_, results) in CALLS.items()}
+
+
+async def test_calls_stay_whole_if_a_server_alternates_them_with_a_new_id_in_each_chunk(server: ModelServer) -> None:
+    parts = [(index, text[cut]) for cut in (slice(0), slice(5), slice(5, None)) for index, text in enumerate([A, B])]
+    deltas = [delta(index, str(id), arguments, "find") for id, (index, arguments) in enumerate(parts)]
+    deltas[1::2] = [each | {"function": each["function"] | {"name": "seek"}} for each in deltas[1::2]]
+    server.replies = [({"tool_calls": deltas}, "tool_calls")]
+
+    async def seek(order: str = "none") -> str:
+        return order
+
+    assert await result_of(SHOPS["openai-agents"](find, seek), "hello") == "Done: a, b"

@@ -4,6 +4,7 @@ Some servers give all parallel calls one index, or none. The frameworks would jo
 has made a plain request.
 """
 
+import collections
 import contextlib
 import dataclasses
 import functools
@@ -49,7 +50,7 @@ class _Call:
         """Judges a chunk with a name. Some servers repeat that in each chunk, with a new ID or without any."""
         if not (id and self.id):
             return arguments.lstrip().startswith("{") and _is_complete(self.arguments)
-        # After a call without arguments, only the next chunk shows whether a part starts another call.
+        # After a call without arguments, only the next part shows whether a part starts another call.
         latest = self.arguments or (arguments if is_repeated else "")
         return name != self.name or not latest or _is_complete(latest)
 
@@ -67,14 +68,18 @@ class _Calls:
             return known
         return None if not calls or (name and calls[0].ends_before(id, name, arguments, is_repeated)) else calls[0]
 
+    def is_doubtful(self, delta: Any) -> bool:
+        """Whether a part has a name and a new ID, but a used index."""
+        ids = [each.id for each in self._calls if each.given == getattr(delta, "index", None)]
+        return bool(ids and getattr(_function_of(delta), "name", None)) and getattr(delta, "id", None) not in ids
+
     def renumber(self, delta: Any, following: Any) -> None:
         function = _function_of(delta)
         given, id = getattr(delta, "index", None), getattr(delta, "id", None)
         name, arguments = getattr(function, "name", None), getattr(function, "arguments", None)
         arguments = arguments if isinstance(arguments, str) else ""
-        if call := self._continued_by(
-            given, id, name, arguments, name == getattr(_function_of(following), "name", None)
-        ):
+        is_repeated = name == getattr(_function_of(following), "name", None)
+        if call := self._continued_by(given, id, name, arguments, is_repeated):
             self._calls = [each for each in self._calls if each is not call]
             if id and call.id not in (None, "", id):
                 delta.id = None
@@ -89,23 +94,22 @@ class _Calls:
 
 
 async def _renumbered(chunks: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
-    """Holds each chunk with a call until the next one has arrived."""
-
-    def numbered(chunk: Any, following: Any) -> Any:
-        own = _deltas_in(chunk)
-        for (choice, delta), (_, later) in zip(own, [*own[1:], *_deltas_in(following), (None, None)], strict=False):
-            by_choice.setdefault(choice, _Calls()).renumber(delta, later)
-        return chunk
-
-    by_choice, held = dict[object, _Calls](), None
+    """Reads the rest of the stream first if only later parts can explain one."""
+    by_choice = collections.defaultdict[object, _Calls](_Calls)
     async with contextlib.aclosing(chunks):
         async for chunk in chunks:
-            if held is not None:
-                yield numbered(held, chunk)
-            if (held := chunk if _deltas_in(chunk) else None) is None:
-                yield chunk
-    if held is not None:
-        yield numbered(held, None)
+            is_doubtful = any(by_choice[choice].is_doubtful(delta) for choice, delta in _deltas_in(chunk))
+            held = [chunk, *[each async for each in chunks]] if is_doubtful else [chunk]
+            parts = [
+                (choice, getattr(delta, "index", None), delta) for each in held for choice, delta in _deltas_in(each)
+            ]
+            for place, (choice, index, delta) in enumerate(parts):
+                later = (parts[each] for each in range(place + 1, len(parts)))
+                by_choice[choice].renumber(
+                    delta, next((each[2] for each in later if each[:2] == (choice, index)), None)
+                )
+            for each in held:
+                yield each
 
 
 @functools.cache

@@ -41,7 +41,11 @@ class GivenState:
     """The injected arguments of one call, such as the state or a member of it, as they were at its turn."""
 
     def __init__(self, given: dict[str, Any]) -> None:
-        self._given, self._is_taken = given, False
+        self._given, self._is_taken, self._initial = given, False, dict[str, bytes]()
+
+    def note_start(self) -> None:
+        """Precedes the wait of a call that may edit them. Its task resumes without the edits of other tasks."""
+        self._initial = encoded_members(members_in(self._given))
 
     def take(self) -> "GivenState":
         """Copies them at the first use, which follows the wait for other calls."""
@@ -67,12 +71,12 @@ class GivenState:
             if moves is None or path not in bases or (own := self._members.get(path)) is None:
                 continue
             if first is self or first._members[path] is not own:
-                new, is_stale = (
-                    from_classes(apart[0]) if apart else updates[place][name],
-                    not is_equal(own, bases[path]),
-                )
+                new = from_classes(apart[0]) if apart else updates[place][name]
+                is_initial = first is not self and encoded_members({path: own}).items() & first._initial.items()
+                base = own if is_initial else bases[path]
+                is_stale = not is_equal(own, base)
                 try:
-                    plan = Merge(self._aliases[path], moves, allows_equal=True).plan(path, bases[path], own, new)
+                    plan = Merge(self._aliases[path], moves, allows_equal=True).plan(path, base, own, new)
                 except WrongState:
                     with noting():
                         raise WrongState(

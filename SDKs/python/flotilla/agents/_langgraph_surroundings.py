@@ -10,7 +10,6 @@ from contextvars import Context, ContextVar, copy_context
 from typing import Any
 
 from .._encoding import warn
-from ._aliases import parts_of
 from ._events import ToolCall
 from ._globals import context_variables
 from ._langgraph_bindings import description_of
@@ -102,16 +101,10 @@ class Surroundings:
         values = {each: self._variables.get(each, _default_of(each)) for each in own} | self._metadata
         return {key: item for key, item in values.items() if item is not MISSING and item is not self._context}
 
-    def _read_in(self, value: object) -> object:
-        """Returns the members that the tool names, or else the whole value."""
-        return {key: item for key, item in (parts_of(value) or {}).items() if key in self._named} or value
-
     def binding(self, run: Any) -> str:
         """Describes the values that the tool's source names. A node may change one in place between its calls."""
         values = {} if self._call.call_id else self._values(self._named)
-        if not (
-            named := [[_name_of(key), self._read_in(item)] for key, item in values.items() if self._is_binding(key)]
-        ):
+        if not (named := [[_name_of(key), item] for key, item in values.items() if self._is_binding(key)]):
             return ""
         call = digest(self._call)
         # The entry keeps the run alive, so that its ID stays unique.

@@ -398,8 +398,5 @@ def access_of(function: object, context: object) -> Access:
 def may_change(function: object, state: object, parameter: str | None) -> bool:
     """Whether a tool's source may change a graph's state, which it gets in a parameter, or else from its runtime."""
     search = _Search(function, state, () if parameter else ("state",))
-    try:
-        is_followed = search.visit(function, [], {parameter: search.context} if parameter else {}, 0)
-    except Exception:
-        return True
+    is_followed = search.visit(function, [], {parameter: search.context} if parameter else {}, 0)
     return search.writes or search.appends or not is_followed
