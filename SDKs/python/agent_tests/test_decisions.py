@@ -266,3 +266,32 @@ async def test_a_cancelled_run_withdraws_its_request_for_approval(name: str) -> 
         assert not (await events_of(run, count=2))[1].approved
         with pytest.raises(flotilla.AlreadyCompleted, match="withdrawn"):
             await answer(run, request.id, True)
+
+
+async def test_a_rollback_resumes_a_delegate_whose_tool_a_deploy_has_renamed(server, caplog):
+    def boss(called):
+        async def pay() -> str:
+            return await charge(None)
+
+        declared = agents.function_tool(pay, name_override=called, needs_approval=True)
+        billing = runners.shop(tools=[openai_agents.tool(look), openai_agents.tool(declared)])
+        return runners.output(runners.shop(tools=[billing.as_tool("billing", "Bills.")]))
+
+    @flotilla.workflow
+    async def chat() -> str:
+        return await versions[-1]("hello")
+
+    paid.clear()
+    versions, server.replies = [boss("pay")], [(call_of("billing", '{"input": "look;pay"}'), "tool_calls")]
+    async with asyncio.timeout(30), flotilla.Node([chat], memory=True) as node:
+        await events_of(run := await node.start(chat), ApprovalRequest, 1)
+        await evict(run)
+        versions.append(boss("issue"))
+        await run.resume()
+        await reason_for_pause(run)
+        versions.pop()
+        await run.resume()
+        await answer_first(run, True)
+        assert await run.result() == "Done: Done: seen, paid"
+    assert len(paid) == 1
+    caplog.clear()

@@ -1,6 +1,7 @@
 """A deploy that renames a field of an agent's output, of a tool's result or of its arguments."""
 
 import asyncio
+import contextlib
 import json
 
 import pytest
@@ -14,7 +15,7 @@ import test_pydantic_ai as typed
 from flotilla import openai_agents
 from flotilla.agents._lost_members import unknown_arguments
 from model_server import call_of
-from shops import SHOPS, deploy, deployed, reason_for_pause, result_of
+from shops import SHOPS, deploy, deployed, events_of, reason_for_pause, result_of
 from test_langgraph import chat
 
 pytestmark = pytest.mark.flotilla
@@ -109,6 +110,42 @@ async def test_an_approved_call_does_not_run_without_a_renamed_argument(name, ki
             await run.resume()
         await run.result()
     assert [each.amount for (each,) in refunds] == [300]
+
+
+@pytest.mark.parametrize("is_required", [False, True])
+@pytest.mark.parametrize("name", SHOPS)
+async def test_an_approved_call_is_not_dropped_for_an_argument_that_a_deploy_has_added(name, is_required, caplog):
+    def version(is_new):
+        async def refund(order: str) -> None:
+            refunds.append(order)
+
+        async def strict(order: str, reason: str) -> None:
+            refunds.append(reason)
+
+        async def lenient(order: str, reason: str = "", note: str | None = None) -> None:
+            refunds.append(order)
+
+        chosen = (strict if is_required else lenient) if is_new else refund
+        chosen.__name__ = "refund"
+        return SHOPS[name](chosen)
+
+    @flotilla.workflow
+    async def flow() -> None:
+        await asks[-1]("refund")
+
+    asks, refunds = [version(False)], []
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        await deploy(run := await node.start(flow), lambda: asks.append(version(True)))
+        if is_required:
+            assert "tool 'refund'" in await reason_for_pause(run)
+            asks.pop()
+            await run.resume()
+            (request,) = await events_of(run, flotilla.agents.ApprovalRequest, 1)
+            with contextlib.suppress(flotilla.AlreadyCompleted):
+                await flotilla.agents.answer(run, request.id, True)
+        await run.result()
+    assert refunds == ["A1"]
+    caplog.clear()
 
 
 @pytest.mark.parametrize("name", SHOPS)

@@ -127,7 +127,7 @@ class Decisions:
         # A step that had started before the loss has its result, unless it was interrupted or is redone.
         lost_argument.set(None if recorded[2] else entry.lost)
         if entry.lost and (recorded[0] == "inline" or (recorded[0] == "step" and recorded[2])):
-            required("a tool").doubt(f"{loss_of(entry.lost, call.name)}, so the call may run without it")
+            required("a tool").doubt(f"{loss_of(entry.lost, call.name)}, so the call may fail or run without it")
         return recorded[:2]
 
     def expects(self, call: ToolCall) -> bool:
@@ -214,8 +214,11 @@ class Decisions:
         async with self._lock:
             recorded: list[Any] = self._granted[key].pop(0) if wanted != "ask" and self._granted.get(key) else []
             while not recorded:
-                recorded = await self._next(key, [wanted, detail, entry.lost is not None])
-                if recorded[0] == "failed" != wanted:
+                recorded = await self._next(key, [wanted, detail, entry.lost is not None, execution.is_replaying])
+                if recorded[3] and recorded[0] not in (wanted, "ask", "step", "inline"):
+                    # A faulty deploy has left the call in the middle of its history, and is rolled back.
+                    recorded = []
+                elif recorded[0] == "failed" != wanted:
                     if await self.is_binding(Outcome(*recorded[1])):
                         execution.doubt(_difference(entry.call, "failed", wanted))
                     recorded = []
@@ -251,7 +254,9 @@ def _failure_times(problem: BaseException) -> set[float]:
 
 
 def loss_of(argument: Unknown, tool: str) -> str:
-    """Describes an argument that a deploy has renamed or removed."""
+    """Describes an argument that a deploy has added, renamed or removed."""
+    if argument.is_missing:
+        return f"tool '{tool}' now requires the argument {argument.path!r}, which a call that a model has made lacks"
     return f"tool '{tool}' no longer names the argument {argument.path!r} of a call that a model has made"
 
 

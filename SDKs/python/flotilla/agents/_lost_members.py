@@ -71,11 +71,12 @@ def without(given: Any, tree: dict[str, Any]) -> Any:
 
 
 class Unknown(NamedTuple):
-    """An argument that the schema of its tool lacks."""
+    """An argument that the schema of its tool lacks, or one that it requires and the call lacks."""
 
     path: str
     #: Whether the schema has another one beside it, which the call lacks.
     is_replaced: bool
+    is_missing: bool = False
 
 
 def _variants(schema: Any, root: Any, depth: int = 0) -> Iterator[dict[str, Any]]:
@@ -108,8 +109,16 @@ def _unknown(given: object, schemas: list[Any], root: Any, path: str) -> Iterato
                 yield Unknown(path + key, any(name not in given for each in fields for name in each or ()))
 
 
+def _missing(given: Any, schema: Any) -> Iterator[Unknown]:
+    """A strict schema also requires the arguments that have defaults, and leaves out a default of None."""
+    for name in schema.get("required", ()) if isinstance(given, dict) and schema else ():
+        own = schema.get("properties", {}).get(name, {})
+        if name not in given and "default" not in own and {"type": "null"} not in own.get("anyOf", ()):
+            yield Unknown(name, is_replaced=True, is_missing=True)
+
+
 def unknown_arguments(arguments: object, schema: object) -> list[Unknown]:
-    """Returns those that a JSON schema does not name. An MCP server may send any schema."""
+    """Returns those that do not fit a JSON schema. An MCP server may send any schema."""
     with contextlib.suppress(AttributeError, TypeError, RecursionError):
-        return [*dict.fromkeys(_unknown(arguments, [schema], schema, ""))]
+        return [*dict.fromkeys(_unknown(arguments, [schema], schema, "")), *_missing(arguments, schema)]
     return []
