@@ -9,12 +9,13 @@ import pytest
 from langchain.agents import create_agent
 from langchain_core.tools import InjectedToolArg
 from langgraph.graph import START, StateGraph
-from langgraph.types import Command, TimeoutPolicy
+from langgraph.types import Command, TimeoutPolicy, interrupt
 
 import flotilla
+from flotilla.agents import ApprovalRequest, answer
 from flotilla.langgraph import checkpointer, tool
 from model_server import call_of
-from shops import echo, events_of, reason_for_pause, refusal_of, replayed_in_reverse, result_of
+from shops import echo, events_of, evict, reason_for_pause, refusal_of, replayed_in_reverse, result_of
 from test_langgraph import THREAD, chat, confirm, output, result_of_node
 from test_repeats import Bank
 
@@ -399,3 +400,40 @@ async def test_a_direct_call_does_not_take_the_start_of_another_as_its_approval(
     guarded, free = tool(pay, needs_approval=True), tool(pay)
     await replayed_in_reverse(ask, "small", "large")
     assert payments == ["small", "large"]
+
+
+@pytest.mark.parametrize(
+    ("option", "is_approved"), [("needs_approval", False), ("needs_approval", True), ("at_most_once", True)]
+)
+async def test_a_direct_call_stays_remembered_after_a_deploy_has_removed_its_option(option, is_approved):
+    async def pay() -> str:
+        """Pays."""
+        paid.append(1)
+        return "paid"
+
+    async def node(_):
+        try:
+            outcome = await versions[-1].ainvoke({})
+        except flotilla.Rejected:
+            outcome = "denied"
+        interrupt("Anything else?")
+        return {"outcome": outcome}
+
+    @flotilla.workflow
+    async def flow() -> str:
+        await graph.ainvoke({}, THREAD)
+        await flotilla.checkpoint("asked", True)
+        await flotilla.Signal("go").receive()
+        return (await graph.ainvoke(Command(resume=True), THREAD))["outcome"]
+
+    paid, versions, graph = [], [tool(pay, **{option: True})], graph_of(node, checkpointer())
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as host:
+        run = await host.start(flow)
+        if option == "needs_approval":
+            await answer(run, (await events_of(run, ApprovalRequest, 1))[0].id, is_approved)
+        await run.checkpoint("asked")
+        await evict(run)
+        versions.append(tool(pay))
+        await run.resume()
+        await run.signal("go", None)
+        assert (await run.result(), paid) == (("paid", [1]) if is_approved else ("denied", []))

@@ -260,7 +260,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                     detail + binding,
                     call.name,
                     is_direct=not call.call_id,
-                    restarts=not (call.call_id or options.at_most_once or options.inline or needs_approval),
+                    restarts=not is_kept,
                     surroundings=surroundings,
                     on_restart=inputs.forget_result if inputs else lambda: None,
                 )
@@ -286,6 +286,11 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 f"place:{key}",
                 lambda: place_of(call.name, key, None, context, settings_of(config)),
             )
+        is_kept = bool(call.call_id or options.at_most_once or options.inline or needs_approval)
+        if is_remembered and not call.call_id:
+            # A past call must not repeat with its node if a deploy removes one of those options.
+            was_kept = functools.partial(decisions().fixed, f"kept:{visible}", is_kept)
+            is_kept |= await once(config, "defaults", f"kept:{visible}", was_kept)
         own_place.set(f"#{place}" if place else "")
         direct_call.set(None if decisions().expects(call) else _direct_call(identity + binding, node, context))
         try:

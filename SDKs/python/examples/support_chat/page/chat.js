@@ -49,6 +49,7 @@ function show({ value, attemptId }) {
     }
     case "approval_answer":
       document.getElementById(value.id).textContent = value.approved ? "Approved" : "Not approved";
+      if (!log.querySelector(".choice button")) for (const note of log.querySelectorAll(".queued")) note.remove();
   }
 }
 
@@ -99,7 +100,7 @@ form.onsubmit = async (event) => {
   event.preventDefault();
   form.inert = true;
   await put(`/questions/${crypto.randomUUID()}`, { text: input.value }).finally(() => (form.inert = false));
-  if (log.querySelector(".choice button")) add("tool", "Your message is answered after your decision.");
+  if (log.querySelector(".choice button")) add("tool queued", "Your message is answered after your decision.");
   form.reset();
   input.focus();
 };
