@@ -5,7 +5,7 @@ import contextlib
 import json
 
 import pytest
-from pydantic import AliasChoices, BaseModel, ConfigDict, Field, computed_field
+from pydantic import AliasChoices, BaseModel, ConfigDict, Field, computed_field, create_model
 from pydantic.alias_generators import to_camel
 from pydantic_ai import NativeOutput
 
@@ -119,10 +119,10 @@ async def test_an_approved_call_is_not_dropped_for_an_argument_that_a_deploy_has
         async def refund(order: str) -> None:
             refunds.append(order)
 
-        async def strict(order: str, reason: str) -> None:
+        async def strict(order: str, reason: str | None) -> None:
             refunds.append(reason)
 
-        async def lenient(order: str, reason: str = "", note: str | None = None) -> None:
+        async def lenient(order: str, reason: str = "", note: str = None) -> None:  # noqa: RUF013
             refunds.append(order)
 
         chosen = (strict if is_required else lenient) if is_new else refund
@@ -233,3 +233,10 @@ async def test_unchanged_code_may_use_aliases_failing_properties_and_two_classes
 )
 def test_an_odd_schema_reports_no_lost_argument(schema):
     assert unknown_arguments({"order": {"id": [1]}}, schema) == []
+
+
+def test_a_required_field_of_a_nested_argument_is_missed():
+    schema = create_model(
+        "Arguments", request=list[create_model("Request", amount=int, reason=str)]
+    ).model_json_schema()
+    assert [each.path for each in unknown_arguments({"request": [{"amount": 1}]}, schema)] == ["request.reason"]

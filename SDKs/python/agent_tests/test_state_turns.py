@@ -237,8 +237,12 @@ class Budget:
     paid: list[int]
 
     def refund(self):
-        if sum(self.paid) < 100:
-            self.paid.append(60)
+        spend(self.paid)
+
+
+def spend(paid):
+    if sum(paid) < 100:
+        paid.append(60)
 
 
 async def test_a_call_sees_what_a_method_of_the_state_has_edited():
@@ -266,3 +270,21 @@ async def test_a_resumed_call_keeps_the_edit_of_an_earlier_task():
     finish = editor("finish", lambda todos: todos[0].update(done=True))
     agent = create_agent(chat(), [add, finish], state_schema=Replaced, middleware=[review], checkpointer=checkpointer())
     assert await result_of(ask, "add finish") == [{"done": True}, {"done": False}]
+
+
+@pytest.mark.parametrize("reviewed", ["ab", "b"])
+async def test_resumed_calls_keep_each_edit_once_in_any_order(reviewed):
+    async def ask(script):
+        @wrap_tool_call
+        async def review(request, handler):
+            await asyncio.sleep(late.count(name := request.tool_call["name"]))
+            result = await handler(request)
+            return result if name not in reviewed or interrupt("Sure?") else None
+
+        late, tools = ["b"], [editor(name, lambda cart, name=name: cart.append(name)) for name in "ab"]
+        agent = create_agent(chat(), tools, state_schema=Replaced, middleware=[review], checkpointer=checkpointer())
+        state = await agent.ainvoke({"messages": [("user", script)], "data": []}, THREAD)
+        late[0] = "a"
+        return (await agent.ainvoke(Command(resume={each.id: True for each in state["__interrupt__"]}), THREAD))["data"]
+
+    assert await result_of(ask, "a b") == ["a", "b"]

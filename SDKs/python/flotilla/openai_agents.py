@@ -339,7 +339,7 @@ class _Model(Model):
         prompt += [getattr(each, "vector_store_ids", None) for each in tools]
         prompt += [getattr(each, "filters", None) for each in tools]
         asker, context = _first_agent.get()
-        schemas = {each.name: each.params_json_schema for each in tools if isinstance(each, FunctionTool)}
+        schemas = {each.name: _openai_tools.schema_of(each) for each in tools if isinstance(each, FunctionTool)}
         recorded = await request_model(
             request, self._options, asker, _identity(items), answered, _calls_in, prompt, context, schemas
         )

@@ -14,6 +14,7 @@ from .._decoding import parse
 from .._encoding import encode, warn
 from ._aliases import parts_of
 from ._langgraph_arguments import without_message_ids
+from ._langgraph_edit_log import content_at_start
 from ._members import encoded_members, public_members
 from ._replay import digest, local
 
@@ -50,9 +51,13 @@ def words_of(code: Any) -> set[object]:
     return {*code.co_names, *(each for each in code.co_consts if isinstance(each, str))}.union(*nested)
 
 
-def _data(source: str, members: dict[Any, Any]) -> _Data:
+def _data(source: str, members: dict[Any, Any], run: Any = None) -> _Data:
+    """With a node's `run`, this leaves out the edits of parallel calls."""
     kept = {key: item for key, item in members.items() if key not in MANAGED and not has_messages(item)}
-    data: _Data = {(source, key): hash(item) for key, item in encoded_members(kept).items()}
+    data: _Data = {
+        (source, key): (run and content_at_start(kept[key], run)) or hash(item)
+        for key, item in encoded_members(kept).items()
+    }
     return data | {(source, key): (len(item), _latest(item)) for key, item in members.items() if has_messages(item)}
 
 
@@ -130,12 +135,12 @@ def inputs_of(
     data: _Data = {("config", key): hash(item) for key, item in settings.items()}
     for name, item in injected.items():
         if isinstance(item, ToolRuntime):
-            data |= _data("state", parts_of(item.state) or {}) if "state" in used else {}
+            data |= _data("state", parts_of(item.state) or {}, run) if "state" in used else {}
         elif "messages" in (parts := parts_of(item) or {}):
             used.add("state")
-            data |= _data("state", parts)
+            data |= _data("state", parts, run)
         else:
-            data |= _data("argument", {name: item})
+            data |= _data("argument", {name: item}, run)
     own = Inputs(run, data | _data("context", public_members(context)), context)
     known = local(("inputs", run.task_id), dict[str, Inputs])
     if (earlier := known.get(call[1])) is not None:

@@ -53,13 +53,13 @@ def _mutates(code: types.CodeType) -> bool:
 
 
 def _code_for(named: set[object], state: object) -> Iterator[types.CodeType]:
-    """Yields that of the tool and its helpers, and that of the methods in the state that they name."""
-    yield from filter(inspect.iscode, named)
-    for kind in filter(is_of_application, {type(state), *map(type, containers_of(members_in({"": state})))}):
-        methods = [each for _, each in inspect.getmembers_static(kind, inspect.isfunction) if is_of_application(each)]
-        if any(each.__name__ in named for each in methods):
-            # That one may call the others.
-            yield from (each.__code__ for each in methods if not each.__name__.startswith("__"))
+    """Returns that of the tool and its helpers, and that of the methods in the state that they reach."""
+    kinds = filter(is_of_application, {type(state), *map(type, containers_of(members_in({"": state})))})
+    methods = {each for kind in kinds for each in inspect.getmembers_static(kind, inspect.isfunction)}
+    while reached := {each for each in methods if each[0] in named}:
+        methods -= reached
+        named = named.union(*(named_by(method) for _, method in reached if is_of_application(method)))
+    return filter(inspect.iscode, named)
 
 
 def may_edit(function: object, injected: dict[str, Any]) -> bool:

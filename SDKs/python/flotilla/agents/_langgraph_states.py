@@ -18,6 +18,7 @@ from .._equal_values import SCALARS
 from ..errors import Unencodable, WrongState
 from ._agent_runs import noting
 from ._aliases import LISTS, Aliases, attributes_of, containers_of, copied, fill, is_mutable, parts_of
+from ._langgraph_edit_log import Edit, content_of, edits_of, note_edits
 from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
 from ._members import assign, encoded_members, is_client, public_members
 from ._merges import MISSING, Merge, is_equal
@@ -41,11 +42,7 @@ class GivenState:
     """The injected arguments of one call, such as the state or a member of it, as they were at its turn."""
 
     def __init__(self, given: dict[str, Any]) -> None:
-        self._given, self._is_taken, self._initial = given, False, dict[str, bytes]()
-
-    def note_start(self) -> None:
-        """Precedes the wait of a call that may edit them. Its task resumes without the edits of other tasks."""
-        self._initial = encoded_members(members_in(self._given))
+        self._given, self._is_taken = given, False
 
     def take(self) -> "GivenState":
         """Copies them at the first use, which follows the wait for other calls."""
@@ -53,6 +50,7 @@ class GivenState:
             self.bases = {name: _copy(item) for name, item in self._given.items()}
             self._members, self._is_taken = members_in(self._given), True
             self._aliases = {path: Aliases({path: item}) for path, item in self._members.items()}
+            self._seen = {path: edits_of(item) for path, item in self._members.items()}
         return self
 
     def merge(self, tool: str, result: object, edits: list[Any], key: object, run: object) -> None:
@@ -70,10 +68,13 @@ class GivenState:
                 assigned.append(updates[place][name])
             if moves is None or path not in bases or (own := self._members.get(path)) is None:
                 continue
-            if first is self or first._members[path] is not own:
-                new = from_classes(apart[0]) if apart else updates[place][name]
-                is_initial = first is not self and encoded_members({path: own}).items() & first._initial.items()
-                base = own if is_initial else bases[path]
+            if first is self or not any(each.key == key and each.run is not run for each in edits_of(own)):
+                new, before = from_classes(apart[0]) if apart else updates[place][name], content_of(own)
+                # A task resumes without the edits of other tasks, although its recorded value has them.
+                seen = [] if first is self else first._seen[path]
+                start = max((n for n, each in enumerate(seen) if each.before == before), default=len(seen))
+                base = own if seen[start:] else bases[path]
+                note_edits(own, [*seen[start:], Edit(key, run, own, before)])
                 is_stale = not is_equal(own, base)
                 try:
                     plan = Merge(self._aliases[path], moves, allows_equal=True).plan(path, base, own, new)

@@ -35,7 +35,7 @@ from ._calls import (
 )
 from ._connections import guard_connections
 from ._context import own_context
-from ._context_locks import edits_state, state_objects
+from ._context_locks import state_objects
 from ._decisions import decisions
 from ._equal_requests import place_of
 from ._events import ApprovalAnswer, ToolCall, with_sorted_sets, without_iterators
@@ -399,8 +399,6 @@ async def _call(
 ) -> Any:
     context, states = context_of(config, input), _states_in(input, call)
     state_objects.set([*filter(has_members, states.values()), *members_in(states).values()])
-    if edits_state.get():
-        state.note_start()
     if options.inline:
         body = functools.partial(execute, input, config=config)
         return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))

@@ -107,18 +107,14 @@ def _unknown(given: object, schemas: list[Any], root: Any, path: str) -> Iterato
                 yield from _unknown(item, own, root, f"{path}{key}.")
             elif item is not None:
                 yield Unknown(path + key, any(name not in given for each in fields for name in each or ()))
-
-
-def _missing(given: Any, schema: Any) -> Iterator[Unknown]:
-    """A strict schema also requires the arguments that have defaults, and leaves out a default of None."""
-    for name in schema.get("required", ()) if isinstance(given, dict) and schema else ():
-        own = schema.get("properties", {}).get(name, {})
-        if name not in given and "default" not in own and {"type": "null"} not in own.get("anyOf", ()):
-            yield Unknown(name, is_replaced=True, is_missing=True)
+        for key in objects[0].get("required", ()) if len(objects) == 1 else ():
+            # A strict schema also requires the arguments that have defaults.
+            if key not in given and "default" not in (fields[0] or {}).get(key, {}):
+                yield Unknown(path + key, is_replaced=True, is_missing=True)
 
 
 def unknown_arguments(arguments: object, schema: object) -> list[Unknown]:
     """Returns those that do not fit a JSON schema. An MCP server may send any schema."""
     with contextlib.suppress(AttributeError, TypeError, RecursionError):
-        return [*dict.fromkeys(_unknown(arguments, [schema], schema, "")), *_missing(arguments, schema)]
+        return [*dict.fromkeys(_unknown(arguments, [schema], schema, ""))]
     return []

@@ -231,6 +231,13 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         schema = function_schema(function, name_override="tool", use_docstring_info=False, strict_json_schema=False)
         return schema.params_pydantic_model
 
+    @functools.cached_property
+    def schema(self) -> object:
+        """Unlike a strict schema, it requires only the arguments without defaults."""
+        with contextlib.suppress(Exception):
+            return self._parameters.model_json_schema()
+        return self._inner.params_json_schema
+
     async def __call__(self, ctx: ToolContext[Any], input: str) -> Any:
         invoker = self._inner.on_invoke_tool
         if not in_workflow():
@@ -348,6 +355,11 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                 f"the output guardrails of tool '{self._inner.name}' get its {type(result).__name__} as {form}, "
                 "because it does not come back equal from JSON; annotate the result, and use lists in place of sets"
             )
+
+
+def schema_of(tool: FunctionTool) -> object:
+    """Returns the JSON schema by which a tool validates its arguments."""
+    return invoker.schema if isinstance(invoker := tool.on_invoke_tool, Invoker) else tool.params_json_schema
 
 
 def _tools_of(first: object, gets_context: bool) -> list[object]:
