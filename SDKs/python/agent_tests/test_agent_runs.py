@@ -278,10 +278,14 @@ async def test_a_tool_that_is_interrupted_while_its_result_is_emitted_does_not_r
 
     @flotilla.workflow(strict=True)
     async def both() -> str:
-        async with asyncio.TaskGroup() as group:
-            answer = group.create_task(ask("charge"))
+        answer = asyncio.create_task(ask("charge"))
+        try:
             await flaky()
-        return answer.result()
+        except Exception:
+            answer.cancel()
+            await asyncio.wait([answer])
+            raise
+        return await answer
 
     ask, charges, errors, is_emitting, emit = (
         shop(charge),

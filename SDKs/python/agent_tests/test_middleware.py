@@ -198,3 +198,27 @@ async def test_an_inline_tool_may_change_its_own_field_back():
         return await StateGraph(dict).add_node(node).add_edge(START, "node").compile().ainvoke({})
 
     assert await result_of(ask) == {"states": [True, False]}
+
+
+async def test_the_log_says_that_a_resumed_call_gets_its_earlier_error(caplog):
+    @tool
+    async def mail() -> None:
+        """Mails."""
+        raise PermissionError
+
+    @middleware.wrap_tool_call
+    async def log_in(request, handler):
+        try:
+            return await handler(request)
+        except PermissionError:
+            interrupt("Log in")
+            raise
+
+    async def ask(script):
+        await agent.ainvoke({"messages": [("user", script)]}, THREAD)
+        with pytest.raises(PermissionError):
+            await agent.ainvoke(Command(resume=True), THREAD)
+
+    agent = create_agent(chat(), [mail], middleware=[log_in], checkpointer=checkpointer())
+    await result_of(ask, "mail")
+    assert "gets the earlier error of tool 'mail'" in caplog.text

@@ -201,6 +201,8 @@ class Branch(asyncio.Task[Any]):
     #: The failed call that this task cleans up after, and the last one that it has handled.
     unwinding = handled = 0
     is_in_failed_group = False
+    #: How many tasks the loop had created when a group or a saga last cancelled this one for an error elsewhere.
+    aborted_at = 0
     #: The `TaskGroup` whose cancellation of its body, this task, has been delayed.
     failed_group: object = None
 
@@ -225,6 +227,8 @@ class Branch(asyncio.Task[Any]):
         if not self.done() and (problem := _failure_of_group(sys._getframe().f_back, self)) is not None:
             loop.group_failed(problem)
             self.is_in_failed_group = True
+            if isinstance(problem, Exception):
+                self.note_abort()
             loop.note_siblings(problem, [self])
             if _is_run_cancelled(problem):
                 caller = sys._getframe(1)
@@ -242,6 +246,17 @@ class Branch(asyncio.Task[Any]):
                 canceller._missed, self._late_canceller = self._exception, canceller
         self._reason = () if msg is None else (msg,)
         return super().cancel(msg)
+
+    def note_abort(self) -> None:
+        """Precedes a cancellation that is due to the error of other code."""
+        self.aborted_at = cast(WorkflowLoop, self.get_loop())._created
+
+    def is_aborted_since(self, task: "Branch") -> bool:
+        """Whether that has happened to this task, or to one that waits for it, since the start of another."""
+        waiting = [self]
+        for each in waiting:
+            waiting += [watcher for _, watcher in each._watchers if watcher not in waiting]
+        return any(each.aborted_at >= task.number for each in waiting)
 
     def cancel_after_cleanup(self, group: object = None) -> bool:
         """Cancels the task because another has ended. All tasks get the run's cancellation, and each may clean up.

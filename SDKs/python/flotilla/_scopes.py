@@ -144,7 +144,9 @@ async def _end_tasks_in(scope: Scope, execution: Execution, branch: Branch) -> N
 
         for task in tasks:
             task.add_done_callback(note_end)
-        execution.cancel_leftovers(tasks)
+            task.note_abort()
+        outlasts = execution.outlasts_function
+        execution.cancel_leftovers([each for each in tasks if not (outlasts and outlasts(each))])
         await ended
 
 

@@ -193,7 +193,7 @@ class AgentRun:
             # `gather` leaves the other agents of a node running.
             if isinstance(problem, Exception) and is_own_failure(problem) and (nested := open_steps(self._is_nested)):
                 await asyncio.wait(nested)
-            while isinstance(problem, Exception | None) and (steps := self._steps()):
+            while (isinstance(problem, Exception | None) or self._is_aborted()) and (steps := self._steps()):
                 await asyncio.wait(steps)
         finally:
             self._is_over = True
@@ -205,6 +205,10 @@ class AgentRun:
         for check in self.check_calls, self.check_ending:
             if check is not None and isinstance(problem, Exception | None):
                 await check(problem)
+
+    def _is_aborted(self) -> bool:
+        """Whether a group or a saga has cancelled the run for an error elsewhere, while a tool was running."""
+        return any(self._execution.branch().is_aborted_since(tool.task) for tool in self._running())
 
     def _warn_of_running_tools(self, problem: Exception) -> None:
         for tool in self._tools if "GraphBubbleUp" not in _class_names(problem) else ():

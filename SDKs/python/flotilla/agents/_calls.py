@@ -380,7 +380,7 @@ async def call_tool(
 
     hides_delegates = options.inline and not shows_data
     # The tool's own task has no owner.
-    agent = owner()
+    agent, execution = owner(), required("a tool")
 
     async def announced() -> Any:
         if show:
@@ -405,7 +405,12 @@ async def call_tool(
         may_write = context is not None and access.get() not in (None, "reads")
         async with thread_slot() if is_blocking else contextlib.nullcontext():
             with watching_threads(call.name) if may_write else contextlib.nullcontext():
-                return await announced()
+                try:
+                    return await announced()
+                except asyncio.CancelledError:
+                    if options.at_most_once and not execution.is_over:
+                        warn(f"at-most-once tool '{call.name}' was interrupted, and may have done a part of its work")
+                    raise
 
     async def as_step(turn: Turn | None) -> Any:
         changes, repeats = Changes(context), Repeats(call.name, identity[1], agent)

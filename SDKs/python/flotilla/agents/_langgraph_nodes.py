@@ -13,6 +13,7 @@ from typing import Any
 from langgraph.errors import GraphBubbleUp
 
 from .._calls import Call
+from .._encoding import warn
 from .._execution import in_workflow, required
 from ..errors import WrongState
 from ._agent_runs import interrupted, noting, proceed, started_tools
@@ -384,6 +385,8 @@ async def once(
         if kind == "model":
             node.unused.append(slot)
     else:
+        if kind == "tool" and known.has_failed and not known.was_stopped and run.task_id in interrupted_tasks():
+            warn(f"a resumed node gets the earlier error of tool '{name}'; to try again, call it after the interrupt")
         if surroundings and known.surroundings:
             surroundings.warn_of_changes(known.surroundings)
         if position and known.position:

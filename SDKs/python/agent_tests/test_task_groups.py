@@ -1,0 +1,89 @@
+"""A running tool, when a group or a saga cancels its agent because other code has ended."""
+
+import asyncio
+import contextlib
+
+import pytest
+
+import flotilla
+from flotilla import _encoding
+from shops import SHOPS, started
+from test_agent_runs import Till
+
+pytestmark = pytest.mark.flotilla
+
+
+async def sibling():
+    try:
+        await flotilla.Signal("fail").receive()
+        raise flotilla.Rejected("no")
+    finally:
+        await flotilla.checkpoint("ended", True)
+
+
+async def as_task(ask):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(ask())
+        group.create_task(sibling())
+
+
+async def as_body(ask):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(sibling())
+        await asyncio.gather(ask())
+
+
+async def in_saga(ask):
+    async with flotilla.compensating():
+        await asyncio.gather(ask(), sibling())
+
+
+async def end_sibling(run, till, end):
+    await till.began.wait()
+    await (run.cancel() if end == "cancel" else run.signal("fail", None))
+    await run.checkpoint("ended")
+    # These writes follow the turn in which the agent is cancelled.
+    for _ in range(2):
+        with contextlib.suppress(flotilla.WrongState):
+            await run.signal("unused", None)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("end", ["cancel", "fail"])
+@pytest.mark.parametrize("code", [as_task, as_body, in_saga])
+async def test_a_running_tool_finishes(code, end, name):
+    ask = SHOPS[name]((till := Till()).pay, at_most_once=True)
+    async with started(lambda script: code(lambda: ask(script)), "A1;A1") as run:
+        await end_sibling(run, till, end)
+        till.may_end.set()
+        with pytest.raises(flotilla.RunCancelled if end == "cancel" else flotilla.RunFailed):
+            await run.result(timeout=30)
+    assert till.log == ["began", "paid"]
+
+
+@pytest.mark.parametrize("has_failed_before", [False, True])
+async def test_a_cancellation_around_a_group_interrupts_the_tool_and_the_log_says_so(has_failed_before, caplog):
+    async def refuse():
+        raise flotilla.Rejected("no")
+
+    async def work(script):
+        with contextlib.suppress(ExceptionGroup):
+            async with asyncio.TaskGroup() as group:
+                group.create_task(refuse() if has_failed_before else ask(script))
+                await asyncio.Event().wait()
+        await ask(script)
+
+    async def impatient(script):
+        task = asyncio.create_task(work(script))
+        await flotilla.Signal("stop").receive()
+        task.cancel()
+        await asyncio.wait([task])
+
+    _encoding.warn.cache_clear()
+    ask = SHOPS["pydantic-ai"]((till := Till()).pay, at_most_once=True)
+    async with started(impatient, "A1") as run:
+        await till.began.wait()
+        await run.signal("stop", None)
+        await run.result(timeout=30)
+    assert till.log == ["began"]
+    assert "at-most-once tool 'A1' was interrupted" in caplog.text
