@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 
+import agents
 import pytest
 from pydantic import AliasChoices, BaseModel, ConfigDict, Field, computed_field, create_model
 from pydantic.alias_generators import to_camel
@@ -14,6 +15,7 @@ import test_openai_agents as runners
 import test_pydantic_ai as typed
 from flotilla import openai_agents
 from flotilla.agents._lost_members import unknown_arguments
+from flotilla.agents._openai_tools import schema_of
 from model_server import call_of
 from shops import SHOPS, deploy, deployed, events_of, reason_for_pause, result_of
 from test_langgraph import chat
@@ -240,3 +242,9 @@ def test_a_required_field_of_a_nested_argument_is_missed():
         "Arguments", request=list[create_model("Request", amount=int, reason=str)]
     ).model_json_schema()
     assert [each.path for each in unknown_arguments({"request": [{"amount": 1}]}, schema)] == ["request.reason"]
+
+
+def test_a_hand_built_tool_does_not_require_its_optional_arguments():
+    schema = create_model("Arguments", order=str, note=(str | None, None)).model_json_schema()
+    declared = agents.FunctionTool("refund", "Refunds.", schema, lambda *_: asyncio.sleep(0))
+    assert [each.path for each in unknown_arguments({}, schema_of(openai_agents.tool(declared)))] == ["order"]

@@ -8,7 +8,7 @@ import pytest
 import flotilla
 from flotilla import _encoding
 from shops import SHOPS, started
-from test_agent_runs import Till
+from test_agent_runs import Till, node_of
 
 pytestmark = pytest.mark.flotilla
 
@@ -87,3 +87,50 @@ async def test_a_cancellation_around_a_group_interrupts_the_tool_and_the_log_say
         await run.result(timeout=30)
     assert till.log == ["began"]
     assert "at-most-once tool 'A1' was interrupted" in caplog.text
+
+
+async def after_a_group(ask):
+    task = asyncio.create_task(ask())
+    with contextlib.suppress(ExceptionGroup):
+        await as_body(asyncio.Event().wait)
+    await task
+
+
+async def in_a_waiting_saga(ask):
+    async with flotilla.compensating():
+        await asyncio.gather(ask(), sibling(), return_exceptions=True)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("code", [as_task, in_saga, after_a_group, in_a_waiting_saga])
+async def test_a_timeout_still_interrupts_the_tool(code, name):
+    async def limited(script):
+        async def expire():
+            await flotilla.Signal("expire").receive()
+            limit.reschedule(asyncio.get_running_loop().time())
+
+        with contextlib.suppress(Exception):
+            async with asyncio.timeout(None) as limit:
+                tasks.append(asyncio.create_task(expire()))
+                await code(lambda: ask(script))
+
+    ask, tasks = SHOPS[name]((till := Till()).pay), []
+    async with started(limited, "A1") as run:
+        await end_sibling(run, till, "fail")
+        await run.signal("expire", None)
+        await run.result(timeout=10)
+    assert till.log == ["began"]
+
+
+@pytest.mark.parametrize("code", [as_task, in_saga])
+async def test_a_running_tool_finishes_in_the_group_of_a_node(code):
+    async def work(script):
+        with contextlib.suppress(ExceptionGroup, flotilla.Rejected):
+            await code(lambda: ask(script))
+
+    ask = SHOPS["pydantic-ai"]((till := Till()).pay, at_most_once=True)
+    async with started(node_of(work)) as run:
+        await end_sibling(run, till, "fail")
+        till.may_end.set()
+        await run.result(timeout=30)
+    assert till.log == ["began", "paid"]

@@ -126,6 +126,11 @@ def _failure_of_group(caller: types.FrameType | None, branch: "Branch") -> BaseE
     return caller.f_locals.get("exc") if caller else None
 
 
+def is_abort(problem: BaseException, owner: object) -> bool:
+    """Whether the exception that ends the group or the saga of a task is an error, or passes one on."""
+    return isinstance(problem, Exception) or (isinstance(owner, Branch) and owner.is_aborted)
+
+
 def _is_interrupting_body(group: object) -> bool:
     """Whether this is a `TaskGroup` that has cancelled its tasks, and whose body is still running."""
     return getattr(group, "_aborting", False) and not getattr(group, "_exiting", False)
@@ -201,8 +206,8 @@ class Branch(asyncio.Task[Any]):
     #: The failed call that this task cleans up after, and the last one that it has handled.
     unwinding = handled = 0
     is_in_failed_group = False
-    #: How many tasks the loop had created when a group or a saga last cancelled this one for an error elsewhere.
-    aborted_at = 0
+    #: Whether its latest cancellation has come from a group or a saga, for the error of other code.
+    is_aborted = False
     #: The `TaskGroup` whose cancellation of its body, this task, has been delayed.
     failed_group: object = None
 
@@ -224,11 +229,11 @@ class Branch(asyncio.Task[Any]):
             return True
         if self.unwinding and not loop.waits_in_cleanup(self):
             self.unwinding = 0
-        if not self.done() and (problem := _failure_of_group(sys._getframe().f_back, self)) is not None:
+        problem = None if self.done() else _failure_of_group(sys._getframe().f_back, self)
+        self._note_source(sys._getframe().f_back, problem)
+        if problem is not None:
             loop.group_failed(problem)
             self.is_in_failed_group = True
-            if isinstance(problem, Exception):
-                self.note_abort()
             loop.note_siblings(problem, [self])
             if _is_run_cancelled(problem):
                 caller = sys._getframe(1)
@@ -245,18 +250,33 @@ class Branch(asyncio.Task[Any]):
             if isinstance(canceller := asyncio.current_task(self.get_loop()), Branch):
                 canceller._missed, self._late_canceller = self._exception, canceller
         self._reason = () if msg is None else (msg,)
-        return super().cancel(msg)
+        outer, loop.spreads_abort = loop.spreads_abort, self.is_aborted
+        try:
+            return super().cancel(msg)
+        finally:
+            loop.spreads_abort = outer
 
-    def note_abort(self) -> None:
-        """Precedes a cancellation that is due to the error of other code."""
-        self.aborted_at = cast(WorkflowLoop, self.get_loop())._created
+    def _note_source(self, caller: types.FrameType | None, problem: BaseException | None) -> None:
+        """Sets `is_aborted`. `problem` is the one for which a group cancels the task."""
+        loop = cast(WorkflowLoop, self.get_loop())
+        if problem is not None:
+            self.is_aborted = is_abort(problem, asyncio.current_task(loop))
+        elif loop.spreads_abort is not None:
+            self.is_aborted = loop.spreads_abort
+        elif caller is None or str(caller.f_globals.get("__name__")).startswith(("flotilla._", "asyncio.taskgroups")):
+            # This delivers a cancellation that has been delayed, or only wakes the task.
+            return
+        else:
+            self.is_aborted = False
+        for task, interruption in () if self.is_aborted else loop.aborted_waits:
+            if not interruption.done() and self._waits_for(task):
+                interruption.set_result(None)
 
-    def is_aborted_since(self, task: "Branch") -> bool:
-        """Whether that has happened to this task, or to one that waits for it, since the start of another."""
-        waiting = [self]
+    def _waits_for(self, task: "Branch") -> bool:
+        waiting = [task]
         for each in waiting:
             waiting += [watcher for _, watcher in each._watchers if watcher not in waiting]
-        return any(each.aborted_at >= task.number for each in waiting)
+        return self in waiting
 
     def cancel_after_cleanup(self, group: object = None) -> bool:
         """Cancels the task because another has ended. All tasks get the run's cancellation, and each may clean up.
@@ -444,6 +464,11 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
 
     #: Gets the parent of each new task, and that task.
     observe_task: Callable[[Branch, Branch], None] | None = None
+    #: While a cancellation spreads from a task to those that it awaits: its `is_aborted`.
+    spreads_abort: bool | None = None
+    #: Aborted tasks that finish some work, with the futures that tell them of a timeout or a cancellation around them.
+    #: A failed group passes neither on.
+    aborted_waits: tuple[tuple[Branch, asyncio.Future[None]], ...] = ()
 
     def __init__(self) -> None:
         self.root = Scope(0, None)

@@ -14,7 +14,7 @@ from ._continuation import is_shielded
 from ._decoding import parse
 from ._encoding import encode, options
 from ._execution import Execution, outcome_of, required, running
-from ._loop import Branch, Scope
+from ._loop import Branch, Scope, is_abort
 from ._records import patched
 from ._steps import AnyStep, Step
 from .errors import InvalidInput, RunCancelled, Unencodable, WrongState
@@ -76,7 +76,7 @@ class Compensation:
         has_new_cause = problem is not None and _failures.has_revised_cause(problem)
         execution.pause_if_bug(problem, is_thrown_next=not has_tasks and not has_new_cause)
         if has_tasks:
-            await _end_tasks_in(scope, execution, branch)
+            await _end_tasks_in(scope, execution, branch, problem is not None and is_abort(problem, branch))
         is_revised = not (has_new_cause and self._undos) or await execution.is_patched(_CAUSE_PATCH)
         call = execution.calls[scope.number] = Call(execution, scope.number, branch)
         call.is_cancellable = False
@@ -129,7 +129,7 @@ def _tasks_in(scope: Scope, execution: Execution) -> list[Branch]:
     ]
 
 
-async def _end_tasks_in(scope: Scope, execution: Execution, branch: Branch) -> None:
+async def _end_tasks_in(scope: Scope, execution: Execution, branch: Branch, aborts: bool) -> None:
     """Cancels the tasks of a failed block, and waits for them. A running step may still register its undo step."""
     while tasks := _tasks_in(scope, execution):
         # Like a call of the engine, this delays a cancellation of the waiting task.
@@ -144,8 +144,8 @@ async def _end_tasks_in(scope: Scope, execution: Execution, branch: Branch) -> N
 
         for task in tasks:
             task.add_done_callback(note_end)
-            task.note_abort()
-        outlasts = execution.outlasts_function
+            task.is_aborted = aborts
+        outlasts = execution.outlasts_function if aborts else None
         execution.cancel_leftovers([each for each in tasks if not (outlasts and outlasts(each))])
         await ended
 

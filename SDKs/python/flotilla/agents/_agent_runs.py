@@ -182,8 +182,10 @@ class AgentRun:
         if problem is None or has_timed_out:
             self._interrupt_abandoned()
         self._is_ending = True
+        is_cancelled = isinstance(problem, asyncio.CancelledError)
+        is_aborted = is_cancelled and self._execution.branch().is_aborted
         # LangGraph cancels a subgraph whose sibling has failed, so only the outer graph knows the reason.
-        if isinstance(problem, asyncio.CancelledError) and self._outer is not None and not self._outer._is_over:
+        if is_cancelled and not is_aborted and self._outer is not None and not self._outer._is_over:
             self._outer._tools += self._tools
             self._is_over = True
             return
@@ -193,7 +195,9 @@ class AgentRun:
             # `gather` leaves the other agents of a node running.
             if isinstance(problem, Exception) and is_own_failure(problem) and (nested := open_steps(self._is_nested)):
                 await asyncio.wait(nested)
-            while (isinstance(problem, Exception | None) or self._is_aborted()) and (steps := self._steps()):
+            if is_aborted:
+                await self._finish_aborted_tools()
+            while isinstance(problem, Exception | None) and (steps := self._steps()):
                 await asyncio.wait(steps)
         finally:
             self._is_over = True
@@ -206,9 +210,15 @@ class AgentRun:
             if check is not None and isinstance(problem, Exception | None):
                 await check(problem)
 
-    def _is_aborted(self) -> bool:
-        """Whether a group or a saga has cancelled the run for an error elsewhere, while a tool was running."""
-        return any(self._execution.branch().is_aborted_since(tool.task) for tool in self._running())
+    async def _finish_aborted_tools(self) -> None:
+        """Waits for their steps, until a timeout or a cancellation around the group or the saga."""
+        execution = self._execution
+        execution.aborted_waits += (own := (execution.branch(), execution.create_future()),)
+        try:
+            while not own[1].done() and (steps := self._steps()):
+                await asyncio.wait([*steps, own[1]], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            execution.aborted_waits = tuple(each for each in execution.aborted_waits if each is not own)
 
     def _warn_of_running_tools(self, problem: Exception) -> None:
         for tool in self._tools if "GraphBubbleUp" not in _class_names(problem) else ():

@@ -236,7 +236,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
         """Unlike a strict schema, it requires only the arguments without defaults."""
         with contextlib.suppress(Exception):
             return self._parameters.model_json_schema()
-        return self._inner.params_json_schema
+        return _lenient(self._inner.params_json_schema)
 
     async def __call__(self, ctx: ToolContext[Any], input: str) -> Any:
         invoker = self._inner.on_invoke_tool
@@ -357,9 +357,20 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             )
 
 
+def _lenient(schema: Any) -> Any:
+    """A strict schema requires each optional argument, and lets it be null."""
+    if not isinstance(schema, dict):
+        return [*map(_lenient, schema)] if isinstance(schema, list) else schema
+    own = {key: _lenient(item) for key, item in schema.items()}
+    with contextlib.suppress(AttributeError, KeyError, TypeError):
+        nullable = [name for name, each in own["properties"].items() if {"type": "null"} in each.get("anyOf", ())]
+        own["required"] = [name for name in own["required"] if name not in nullable]
+    return own
+
+
 def schema_of(tool: FunctionTool) -> object:
     """Returns the JSON schema by which a tool validates its arguments."""
-    return invoker.schema if isinstance(invoker := tool.on_invoke_tool, Invoker) else tool.params_json_schema
+    return invoker.schema if isinstance(invoker := tool.on_invoke_tool, Invoker) else _lenient(tool.params_json_schema)
 
 
 def _tools_of(first: object, gets_context: bool) -> list[object]:
