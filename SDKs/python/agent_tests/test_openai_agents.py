@@ -432,3 +432,13 @@ async def test_a_deploy_that_adds_a_write_does_not_repeat_a_removal(tmp_path: Pa
         assert [each["content"] for each in await memory.get_items()] == ["a", "c"]
     assert "is new before the recorded step" in caplog.text
     caplog.clear()
+
+
+@pytest.mark.parametrize(("reason", "text"), [("", "approval_rejected"), ("too much", "too much")])
+async def test_a_denial_without_a_reason_gets_the_text_of_the_runs_formatter(reason: str, text: str) -> None:
+    agent = shop(tools=[tool(agents.function_tool(refund, needs_approval=True))])
+    config = agents.RunConfig(tool_error_formatter=lambda facts: facts.kind)
+    async with started(output(agent, run_config=config), "refund") as handle:
+        (request,) = await events_of(handle, flotilla.agents.ApprovalRequest, 1)
+        await flotilla.agents.answer(handle, request.id, False, reason)
+        assert await handle.result(timeout=30) == f"Done: {text}"

@@ -33,7 +33,7 @@ from ._logging import is_replaying
 from ._steps import Retry
 from .agents import MODEL_RETRY, ToolCall, _openai_handoffs, _openai_tools, text_writer
 from .agents._agent_runs import agent_run
-from .agents._approvals import approve
+from .agents._approvals import DENIED, approve
 from .agents._calls import Options, check_no_options, refuse, refuse_in_step
 from .agents._connections import guard_connections
 from .agents._decisions import needs_same_approvals
@@ -83,7 +83,8 @@ async def _run_with_approvals(
         if answer := await approve(ToolCall(item.call_id or "", name, arguments), timeout, context):
             input.approve(item)
         else:
-            input.reject(item, rejection_message=answer.reason)
+            is_formatted = config.tool_error_formatter is not None and answer.reason == DENIED
+            input.reject(item, rejection_message=None if is_formatted else answer.reason)
 
     while True:
         # A replay would export the trace again.

@@ -32,6 +32,9 @@ async def test_a_pause_or_a_cancellation_starts_no_step_that_waits_for_a_thread(
 
         return check
 
+    async def has_begun():
+        return bool(started)
+
     with stock_node() as address:
         async with (
             flotilla.WorkflowWorker([payments], join=address, queue="shop", threads=1) as worker,
@@ -39,6 +42,8 @@ async def test_a_pause_or_a_cancellation_starts_no_step_that_waits_for_a_thread(
         ):
             run = await client.start(payments)
             await until(has_attempts(4))
+            # Until its thread has begun, the first step would be recalled too.
+            await until(has_begun)
             await (run.cancel() if action == "cancel" else run.pause())
             await until(has_attempts(1))
             if action == "short pause":

@@ -23,7 +23,7 @@ from ._events import ApprovalAnswer, ApprovalRequest, Event, ToolCall, events, r
 from ._replay import count, digest
 from ._withdrawals import announcing_withdrawal, emit_in_step, run_in_step
 
-_DENIED = "The tool call was denied."
+DENIED = "The tool call was denied."
 
 
 class Requests:
@@ -130,10 +130,10 @@ async def _outcome(id: str, decision: Awakeable[bool]) -> ApprovalAnswer:
     try:
         approved = await decision.result()
     except Rejected as error:
-        return ApprovalAnswer(id, False, error.failure.message if error.failure else _DENIED)
+        return ApprovalAnswer(id, False, error.failure.message if error.failure else DENIED)
     except TimedOut:
         return ApprovalAnswer(id, False, "The tool call was not approved in time.")
-    return ApprovalAnswer(id, approved, "" if approved else _DENIED)
+    return ApprovalAnswer(id, approved, "" if approved else DENIED)
 
 
 async def _request(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
