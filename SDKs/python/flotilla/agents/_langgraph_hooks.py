@@ -60,6 +60,7 @@ from ._langgraph_repeats import (
 from ._langgraph_retries import prepare_retry, run_attempts, run_timed, should_retry_on, sleep
 from ._langgraph_saver import Saver, requests_of, withdraw
 from ._replay import stable_id
+from ._request_sequences import check_last_request
 
 #: The key in the metadata of wrapped models and tools.
 DURABLE = "flotilla_durable"
@@ -240,9 +241,16 @@ def _in_node(config: Any, input: object) -> Iterator[None]:
         enclosing_requests.set(holders)
 
 
+async def _leave_node(config: Any) -> None:
+    if in_workflow() and config is not None and running_node.get() is config:
+        await check_last_request()
+
+
 async def _invoke_node(self: RunnableSeq, input: Any, config: Any = None, **kwargs: Any) -> Any:
     with _in_node(config, input):
-        return await _invoke(self, input, config, **kwargs)
+        result = await _invoke(self, input, config, **kwargs)
+        await _leave_node(config)
+        return result
 
 
 async def _stream_node(self: RunnableSeq, input: Any, config: Any = None, **kwargs: Any) -> AsyncIterator[Any]:
@@ -251,6 +259,7 @@ async def _stream_node(self: RunnableSeq, input: Any, config: Any = None, **kwar
         async with contextlib.aclosing(inner):
             async for part in inner:
                 yield part
+        await _leave_node(config)
 
 
 _defaults = Pregel._defaults

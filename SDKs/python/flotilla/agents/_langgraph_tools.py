@@ -58,6 +58,7 @@ from ._members import encoded_members, unchangeable
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
 from ._repeated_keys import DirectCall, direct_call
 from ._replay import digest
+from ._request_sequences import check_last_request
 from ._subjects import SECRET, subject_of
 from ._tool_threads import has_slot, to_thread
 from ._writers import access_of, tool_finders
@@ -279,6 +280,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
 
         outer_place, outer_call, place = own_place.get(), direct_call.get(), 0
         if not decisions().expects(call):
+            await check_last_request()
             key = digest([call.name, call.arguments, injected, enclosing_origin()])
             place = await once(
                 config,

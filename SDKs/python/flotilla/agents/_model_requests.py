@@ -17,6 +17,7 @@ from ._equal_requests import place_of
 from ._events import ToolCall, well_formed, without_iterators
 from ._lost_members import Unknown, unknown_arguments
 from ._replay import digest
+from ._request_sequences import check_next_request, note_response
 from ._subjects import check_subject, subject_of
 
 _RECANCEL_SECONDS = 0.5
@@ -115,6 +116,8 @@ async def request_model(
     marks = branches and branches.marks()
     calls = await decisions().move_on(answered)
     await endings().before_request(asker, answers_calls=bool(calls))
+    if branches is not None:
+        await check_next_request()
     own = digest([asker, identity, calls, enclosing_origin()])
     subject = {} if calls else subject_of(context, settings)
     # The keys of answered calls are unique.
@@ -138,5 +141,7 @@ async def request_model(
     expected = decisions().expect(calls_in(recorded["response"]), recorded["id"])
     for call, found in zip(expected, unknown_in(recorded["response"]), strict=True):
         call.lost = next((each for each in found if each.path not in recorded.get("unknown", ())), None)
+    if branches is not None and not expected:
+        note_response(recorded["id"], is_by_order=recorded["place"][0] != own)
     endings().after_response(recorded["id"], asker, expected, is_in_loop=branches is None)
     return recorded["response"]
