@@ -38,6 +38,10 @@ async def in_saga(ask):
         await asyncio.gather(ask(), sibling())
 
 
+async def with_limit(ask):
+    await as_task(lambda: asyncio.wait_for(ask(), 600))
+
+
 async def end_sibling(run, till, end):
     await till.began.wait()
     await (run.cancel() if end == "cancel" else run.signal("fail", None))
@@ -50,7 +54,7 @@ async def end_sibling(run, till, end):
 
 @pytest.mark.parametrize("name", SHOPS)
 @pytest.mark.parametrize("end", ["cancel", "fail"])
-@pytest.mark.parametrize("code", [as_task, as_body, in_saga])
+@pytest.mark.parametrize("code", [as_task, as_body, in_saga, with_limit])
 async def test_a_running_tool_finishes(code, end, name):
     ask = SHOPS[name]((till := Till()).pay, at_most_once=True)
     async with started(lambda script: code(lambda: ask(script)), "A1;A1") as run:
@@ -134,3 +138,13 @@ async def test_a_running_tool_finishes_in_the_group_of_a_node(code):
         till.may_end.set()
         await run.result(timeout=30)
     assert till.log == ["began", "paid"]
+
+
+async def test_the_limit_of_wait_for_holds_after_the_group_has_failed():
+    ask = SHOPS["pydantic-ai"]((till := Till()).pay)
+    async with started(lambda script: with_limit(lambda: ask(script)), "A1") as run:
+        await end_sibling(run, till, "fail")
+        await run._session.skip(600)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result(timeout=30)
+    assert till.log == ["began"]

@@ -213,6 +213,13 @@ def can_wait(callback: object, task: Branch) -> bool:
     return not (_cleanup.is_running() or _cleanup.handles_cancellation())
 
 
+def deadline_around(task: Branch) -> float | None:
+    """Returns the first one of the calls of `wait_for` around a task. On Python 3.11, a cancelled one ignores it."""
+    frames = (each.cr_frame for waiter in task.waiters() for each in _coroutines(waiter))
+    timers = [each.f_locals.get("timeout_handle") for each in frames if each and each.f_code.co_name == "wait_for"]
+    return min((each.when() for each in timers if isinstance(each, Timer)), default=None)
+
+
 def _coroutines(task: Branch) -> Iterable["types.CoroutineType[Any, Any, Any]"]:
     waiting: object = task.get_coro()
     while isinstance(waiting, types.CoroutineType):

@@ -267,16 +267,20 @@ class Branch(asyncio.Task[Any]):
             # This delivers a cancellation that has been delayed, or only wakes the task.
             return
         else:
-            self.is_aborted = False
+            # On Python 3.11, `wait_for` passes its own cancellation on.
+            handled = sys.exception() if caller.f_code.co_name == "_cancel_and_wait" else None
+            is_passed = isinstance(handled, asyncio.CancelledError)
+            self.is_aborted = is_passed and getattr(asyncio.current_task(loop), "is_aborted", False)
         for task, interruption in () if self.is_aborted else loop.aborted_waits:
-            if not interruption.done() and self._waits_for(task):
+            if not interruption.done() and self in task.waiters():
                 interruption.set_result(None)
 
-    def _waits_for(self, task: "Branch") -> bool:
-        waiting = [task]
+    def waiters(self) -> list["Branch"]:
+        """Returns this task, and those that wait for it directly or not."""
+        waiting = [self]
         for each in waiting:
             waiting += [watcher for _, watcher in each._watchers if watcher not in waiting]
-        return self in waiting
+        return waiting
 
     def cancel_after_cleanup(self, group: object = None) -> bool:
         """Cancels the task because another has ended. All tasks get the run's cancellation, and each may clean up.

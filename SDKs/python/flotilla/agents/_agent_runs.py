@@ -16,6 +16,7 @@ from typing import Any
 from .. import _cleanup, _failures
 from .._attempts import Invocation
 from .._calls import Call
+from .._cleanup_grace import deadline_around
 from .._continuation import is_shielded
 from .._encoding import warn
 from .._error_classes import causes
@@ -215,8 +216,10 @@ class AgentRun:
         execution = self._execution
         execution.aborted_waits += (own := (execution.branch(), execution.create_future()),)
         try:
-            while not own[1].done() and (steps := self._steps()):
-                await asyncio.wait([*steps, own[1]], return_when=asyncio.FIRST_COMPLETED)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(deadline_around(own[0]) if self._steps() else None):
+                    while not own[1].done() and (steps := self._steps()):
+                        await asyncio.wait([*steps, own[1]], return_when=asyncio.FIRST_COMPLETED)
         finally:
             execution.aborted_waits = tuple(each for each in execution.aborted_waits if each is not own)
 

@@ -3,10 +3,12 @@
 An edited request matches by order, so it would take the answer to another if a deploy has merged or split them.
 """
 
+import asyncio
+
 from .._execution import required
 from ._decisions import decisions
 from ._langgraph_repeats import run_of, running_node
-from ._replay import local
+from ._replay import is_undone, local, retried_failures
 
 
 def _latest() -> dict[object, tuple[str, bool]]:
@@ -30,16 +32,25 @@ def note_response(id: str, is_by_order: bool) -> None:
     _latest()[_node()] = id, is_by_order
 
 
+async def _is_followed(id: str, own: bool) -> bool:
+    """An operator's retry may take another path."""
+    facts = [own, required("a model").time(), len(retried_failures())]
+    recorded, time, retries = await decisions().fixed(f"followed:{id}", facts, 0)
+    return own if is_undone(time, retries) else bool(recorded)
+
+
 async def check_next_request() -> None:
     """Precedes a request."""
     if latest := _latest().pop(_node(), None):
         is_added = latest[1] and required("a model").is_replaying
-        if not await decisions().fixed(f"followed:{latest[0]}", not is_added, 0) and latest[1]:
+        if not await _is_followed(latest[0], not is_added) and latest[1]:
             _doubt()
 
 
 async def check_last_request() -> None:
     """Precedes the end of a node, and a direct call of a tool."""
     latest = _latest().pop(_node(), None)
-    if latest and latest[1] and await decisions().fixed(f"followed:{latest[0]}", False, 0):
-        _doubt()
+    # Only a replay waits for the record, so parallel calls must not pass this one.
+    async with local("check of the last request", asyncio.Lock):
+        if latest and latest[1] and await _is_followed(latest[0], False):
+            _doubt()
