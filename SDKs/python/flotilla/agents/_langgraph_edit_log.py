@@ -34,6 +34,11 @@ def edits_of(member: object) -> list[Edit]:
     return [*_log().get(id(member), ())]
 
 
+def edits_since(edits: list[Edit], content: int) -> list[Edit]:
+    """Returns those since a member last had that content, or none if it has never had it."""
+    return edits[max((n for n, each in enumerate(edits) if each.before == content), default=len(edits)) :]
+
+
 def note_edits(member: object, edits: list[Edit]) -> None:
     """Follows a merge."""
     _log().setdefault(id(member), []).extend(edits)

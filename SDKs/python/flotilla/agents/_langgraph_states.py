@@ -18,7 +18,7 @@ from .._equal_values import SCALARS
 from ..errors import Unencodable, WrongState
 from ._agent_runs import noting
 from ._aliases import LISTS, Aliases, attributes_of, containers_of, copied, fill, is_mutable, parts_of
-from ._langgraph_edit_log import Edit, content_of, edits_of, note_edits
+from ._langgraph_edit_log import Edit, content_of, edits_of, edits_since, note_edits
 from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
 from ._members import assign, encoded_members, is_client, public_members
 from ._merges import MISSING, Merge, is_equal
@@ -69,34 +69,39 @@ class GivenState:
             if moves is None or path not in bases or (own := self._members.get(path)) is None:
                 continue
             if first is self or not any(each.key == key and each.run is not run for each in edits_of(own)):
-                new, before = from_classes(apart[0]) if apart else updates[place][name], content_of(own)
+                new = from_classes(apart[0]) if apart else updates[place][name]
+                edit = Edit(key, run, own, content_of(own))
                 # A task resumes without the edits of other tasks, although its recorded value has them.
-                seen = [] if first is self else first._seen[path]
-                start = max((n for n, each in enumerate(seen) if each.before == before), default=len(seen))
-                base = own if seen[start:] else bases[path]
-                note_edits(own, [*seen[start:], Edit(key, run, own, before)])
-                is_stale = not is_equal(own, base)
-                try:
-                    plan = Merge(self._aliases[path], moves, allows_equal=True).plan(path, base, own, new)
-                except WrongState:
-                    with noting():
-                        raise WrongState(
-                            f"tool '{tool}' and parallel code have both changed '{name}' of the state in place, and "
-                            "the changes cannot be merged; give the tool inline=True, or keep that in the context"
-                        ) from None
-                if is_stale and first is self:
+                lacking = [] if first is self else edits_since(first._seen[path], edit.before)
+                base = own if lacking else bases[path]
+                note_edits(own, [*lacking, edit])
+                is_stale = first is self and not is_equal(own, base)
+                _merge_member(tool, name, Merge(self._aliases[path], moves, allows_equal=True), path, (base, own, new))
+                if is_stale:
                     warn(
                         f"tool '{tool}' has edited the state without seeing a parallel edit of '{name}', and both are "
                         "merged; if it checks that value, give it inline=True, or keep the value in the context"
                     )
-                if (merged := plan()) is not own:
-                    fill(own, parts_of(merged) or {}, merged)
             if not apart:
                 updates[place][name] = own
         for each in _commands(result):
             if isinstance(each.update, dict):
                 object.__setattr__(each, "update", update := _SharingUpdate(each.update))
                 update.shared = [*self._members.values(), *assigned]
+
+
+def _merge_member(tool: str, name: str, merge: Merge, path: str, sides: tuple[Any, Any, Any]) -> None:
+    """`sides` has the base, the graph's own object, and the edited value."""
+    try:
+        plan = merge.plan(path, *sides)
+    except WrongState:
+        with noting():
+            raise WrongState(
+                f"tool '{tool}' and parallel code have both changed '{name}' of the state in place, and "
+                "the changes cannot be merged; give the tool inline=True, or keep that in the context"
+            ) from None
+    if (merged := plan()) is not sides[1]:
+        fill(sides[1], parts_of(merged) or {}, merged)
 
 
 class StateCopies:
