@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import operator
 from typing import Annotated, Any
 
 import pydantic
@@ -69,6 +70,19 @@ async def test_an_edit_is_kept_if_the_update_is_a_changed_copy():
 
     order = await final_data(Replaced, lambda: {"items": []}, *map(adder, "abc"))
     assert order == {"items": ["a", "b", "c"], "status": "edited"}
+
+
+async def test_an_update_that_only_equals_the_edited_member_lacks_later_edits():
+    class Added(AgentState):
+        data: Annotated[list, operator.add]
+
+    async def add(runtime: ToolRuntime) -> Command:
+        """Adds."""
+        runtime.state["data"].append("x")
+        return Command(update={"data": ["x"], "messages": [ToolMessage("done", tool_call_id=runtime.tool_call_id)]})
+
+    # As in LangGraph, each call adds its item twice.
+    assert await final_data(Added, list, tool("a")(add), tool("b")(add)) == ["x"] * 4
 
 
 async def test_a_redone_edit_follows_those_that_have_waited_for_it():

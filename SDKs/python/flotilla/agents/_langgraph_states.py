@@ -18,6 +18,7 @@ from .._equal_values import SCALARS
 from ..errors import Unencodable, WrongState
 from ._agent_runs import noting
 from ._aliases import LISTS, Aliases, attributes_of, containers_of, copied, fill, is_mutable, parts_of
+from ._context_locks import edits_state
 from ._langgraph_edit_log import Edit, content_of, edits_of, edits_since, note_edits
 from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
 from ._members import assign, encoded_members, is_client, public_members
@@ -69,7 +70,7 @@ class GivenState:
             if moves is None or path not in bases or (own := self._members.get(path)) is None:
                 continue
             if first is self or not any(each.key == key and each.run is not run for each in edits_of(own)):
-                new = from_classes(apart[0]) if apart else updates[place][name]
+                new = from_classes(apart[0]) if place is None else updates[place][name]
                 edit = Edit(key, run, own, content_of(own))
                 # A task resumes without the edits of other tasks, although its recorded value has them.
                 lacking = [] if first is self else edits_since(first._seen[path], edit.before)
@@ -168,7 +169,9 @@ class StateCopies:
                     is_named = path.partition(".")[2] in ("", name)
                     if is_named and changed[path] == data and type(update[name]) is type(own):
                         carried.add(path)
-                        yield [path, place, name, moves(path)]
+                        # Calls that take turns need no shared update, and a copy must not get later edits.
+                        is_apart = update[name] is not own and edits_state.get()
+                        yield [path, place, name, moves(path), *[None] * is_apart]
                         break
         holders = {each.partition(".")[0] for each in carried}
         others = [each for each in changed if each not in carried | holders and each.partition(".")[0] not in carried]
