@@ -15,7 +15,7 @@ from pydantic_core import to_jsonable_python
 import flotilla
 import test_openai_agents as runners
 import test_pydantic_ai as typed
-from flotilla import langgraph, openai_agents
+from flotilla import _encoding, langgraph, openai_agents
 from flotilla.agents import is_transient
 from model_server import ModelServer, call_of
 from shops import SHOPS, Ask, events_of, result_of, started
@@ -106,11 +106,13 @@ async def test_a_stream_that_finishes_with_an_error_is_retried(name: str, server
 
 
 @pytest.mark.parametrize("name", SHOPS)
-async def test_an_emoji_that_is_split_across_chunks_arrives_whole(name: str, server: ModelServer) -> None:
+async def test_an_emoji_that_is_split_across_chunks_arrives_whole(name: str, server: ModelServer, caplog) -> None:
+    _encoding.warn.cache_clear()
     server.replies = [({"content": "a\ud83d\ude00 b\ud83d"}, "stop")]
     async with started(SHOPS[name](), "hello") as run:
         assert await run.result(timeout=30) == "a\U0001f600 b\ufffd"
         assert "".join(each.text for each in await events_of(run)) == "a\U0001f600 b\ufffd"
+    assert "lone surrogate" in caplog.text
 
 
 @pytest.mark.parametrize(("code", "count"), [("server_error", 2), ("rate_limit_exceeded", 2), ("invalid_prompt", 1)])

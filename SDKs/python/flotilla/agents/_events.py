@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from .._differences import walk
+from .._encoding import warn
 from .._records import Stream
 from ._aliases import fill, parts_of
 
@@ -84,10 +85,19 @@ Event = Text | ToolCall | ToolResult | ApprovalRequest | ApprovalAnswer
 events: Stream[Event] = Stream("agent", Event)
 
 
+def _joined(text: str) -> str:
+    units = text.encode("utf-16", "surrogatepass")
+    try:
+        return units.decode("utf-16")
+    except UnicodeDecodeError:
+        warn("a model or a tool has returned text with a lone surrogate, which is recorded as U+FFFD")
+        return units.decode("utf-16", "replace")
+
+
 def well_formed(plain: Any) -> Any:
     """Joins the surrogates in JSON, since some servers split an emoji across chunks. A lone one becomes U+FFFD."""
     if isinstance(plain, str):
-        return plain if plain.isascii() else plain.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
+        return plain if plain.isascii() else _joined(plain)
     if isinstance(plain, dict):
         return {well_formed(key): well_formed(item) for key, item in plain.items()}
     return [*map(well_formed, plain)] if isinstance(plain, list) else plain
