@@ -11,6 +11,7 @@ import flotilla
 import test_openai_agents as runners
 from flotilla import openai_agents
 from shops import started
+from test_agent_runs import Till
 
 pytestmark = pytest.mark.flotilla
 
@@ -131,3 +132,19 @@ async def test_a_session_keeps_each_call_with_its_reasoning_after_a_retry(server
             await run.result()
         stored = [each["id"] for each in await memory.get_items() if each.get("type") in ("reasoning", "function_call")]
     assert stored == ["to look", "look", "to book", "book"]
+
+
+async def test_a_session_has_the_result_of_a_tool_that_finishes_after_a_cancellation(server):
+    async def ask(script):
+        await openai_agents.run(agent, script, session=openai_agents.session(memory))
+
+    agent = runners.shop(tools=[openai_agents.tool((till := Till()).pay, at_most_once=True)])
+    with contextlib.closing(agents.SQLiteSession("ann")) as memory:
+        async with started(ask, "A1") as run:
+            await till.began.wait()
+            await run.cancel()
+            till.may_end.set()
+            with pytest.raises(flotilla.RunCancelled):
+                await run.result(timeout=30)
+        assert [each.get("output") for each in await memory.get_items()] == [None, None, "paid"]
+    assert len(server.requests) == 1

@@ -14,7 +14,8 @@ from agents.memory.session import _get_session_wrapper
 from .._attempts import current_step
 from .._execution import in_workflow
 from .._guard import allow_io
-from ..errors import WrongState
+from .._shield import shield
+from ..errors import RunCancelled, WrongState
 from ._calls import Options, record, refuse
 from ._context import own_context
 from ._replay import count, local
@@ -127,7 +128,7 @@ class DurableSession(agents.SessionABC):
             return
         name, end = "add_items", _ends().pop(self.session_id, None)
         while items:
-            written = await self._record(name, functools.partial(self._write, items, end), wrapper)
+            written = await self._add(name, items, end, wrapper)
             if end is not None:
                 end = end + [each for each, key in zip(items, _keys(items), strict=True) if key in written]
             # A failed agent saves only its finished calls. After a retry, that record stands for this write.
@@ -135,6 +136,16 @@ class DurableSession(agents.SessionABC):
             name = "add_rest"
         if end is not None:
             _ends()[self.session_id] = end
+
+    async def _add(self, name: str, items: list[Any], end: list[Any] | None, wrapper: _Wrapper) -> Any:
+        write = functools.partial(self._record, name, functools.partial(self._write, items, end), wrapper)
+        try:
+            return await write()
+        except RunCancelled as error:
+            # These tools have had their effects. Without their results, a later turn would call them again.
+            if not error.has_already_run and any(each.get("type") == _OUTPUT for each in items):
+                await shield(write())
+            raise
 
     async def _write(self, items: list[Any], end: list[Any] | None, wrapper: _Wrapper) -> list[Any]:
         keys = _keys(items)
