@@ -1,4 +1,4 @@
-"""A running tool, when a group or a saga cancels its agent because other code has ended."""
+"""A running tool, when a group, a saga or a map cancels its agent because other code has ended."""
 
 import asyncio
 import contextlib
@@ -42,6 +42,30 @@ async def with_limit(ask):
     await as_task(lambda: asyncio.wait_for(ask(), 600))
 
 
+async def in_map(ask):
+    (await flotilla.map(lambda each: each(), [ask, sibling])).get()
+
+
+async def in_nested_maps(ask):
+    await in_map(lambda: flotilla.map(lambda each: each(), [ask]))
+
+
+async def in_a_map_of_a_group(ask):
+    await as_task(lambda: flotilla.map(lambda each: each(), [ask]))
+
+
+async def beside_a_handler(ask):
+    async def refuse():
+        await flotilla.checkpoint("ended", True)
+        raise flotilla.Rejected("no")
+
+    flotilla.Signal("fail").handle(refuse)
+    try:
+        await ask()
+    finally:
+        await flotilla.checkpoint("ended", True)
+
+
 async def end_sibling(run, till, end):
     await till.began.wait()
     await (run.cancel() if end == "cancel" else run.signal("fail", None))
@@ -54,7 +78,7 @@ async def end_sibling(run, till, end):
 
 @pytest.mark.parametrize("name", SHOPS)
 @pytest.mark.parametrize("end", ["cancel", "fail"])
-@pytest.mark.parametrize("code", [as_task, as_body, in_saga, with_limit])
+@pytest.mark.parametrize("code", [as_task, as_body, in_saga, with_limit, in_map, in_nested_maps, in_a_map_of_a_group])
 async def test_a_running_tool_finishes(code, end, name):
     ask = SHOPS[name]((till := Till()).pay, at_most_once=True)
     async with started(lambda script: code(lambda: ask(script)), "A1;A1") as run:
@@ -63,6 +87,33 @@ async def test_a_running_tool_finishes(code, end, name):
         with pytest.raises(flotilla.RunCancelled if end == "cancel" else flotilla.RunFailed):
             await run.result(timeout=30)
     assert till.log == ["began", "paid"]
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_running_tool_finishes_after_a_handler_has_failed_and_the_log_names_it(name, caplog):
+    _encoding.warn.cache_clear()
+    ask = SHOPS[name]((till := Till()).pay, at_most_once=True)
+    async with started(lambda script: beside_a_handler(lambda: ask(script)), "A1;A1") as run:
+        await end_sibling(run, till, "fail")
+        till.may_end.set()
+        with pytest.raises(flotilla.RunFailed):
+            await run.result(timeout=30)
+    assert till.log == ["began", "paid"]
+    assert "tool 'A1' finishes although its agent has failed" in caplog.text
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_map_with_enough_successes_interrupts_the_tool(name):
+    async def race(script):
+        branches = [lambda: ask(script), flotilla.Signal("win").receive]
+        return (await flotilla.map(lambda each: each(), branches, until=1)).values
+
+    ask = SHOPS[name]((till := Till()).pay)
+    async with started(race, "A1") as run:
+        await till.began.wait()
+        await run.signal("win", "first")
+        assert await run.result(timeout=30) == ["first"]
+    assert till.log == ["began"]
 
 
 @pytest.mark.parametrize("has_failed_before", [False, True])
@@ -106,7 +157,7 @@ async def in_a_waiting_saga(ask):
 
 
 @pytest.mark.parametrize("name", SHOPS)
-@pytest.mark.parametrize("code", [as_task, in_saga, after_a_group, in_a_waiting_saga])
+@pytest.mark.parametrize("code", [as_task, in_saga, after_a_group, in_a_waiting_saga, in_map, in_nested_maps])
 async def test_a_timeout_still_interrupts_the_tool(code, name):
     async def limited(script):
         async def expire():
@@ -126,7 +177,7 @@ async def test_a_timeout_still_interrupts_the_tool(code, name):
     assert till.log == ["began"]
 
 
-@pytest.mark.parametrize("code", [as_task, in_saga])
+@pytest.mark.parametrize("code", [as_task, in_saga, in_map])
 async def test_a_running_tool_finishes_in_the_group_of_a_node(code):
     async def work(script):
         with contextlib.suppress(ExceptionGroup, flotilla.Rejected):

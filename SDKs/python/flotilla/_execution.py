@@ -69,6 +69,8 @@ class Execution(WorkflowLoop):
     before_failure: Callable[[Exception], Awaitable[None]] | None = None
     #: Tells the tasks of their tools, which the function's end does not interrupt.
     outlasts_function: Callable[[object], bool] | None = None
+    #: Tells whether the running code is such a tool. The adapters, and not the engine, then cancel its steps.
+    outlasts_scope: Callable[[], bool] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
     observe_end: Callable[[BaseException | None], None] | None = None
     _grace: Grace | None = None
@@ -178,9 +180,11 @@ class Execution(WorkflowLoop):
                     self._scopes[number] = self.handlers.enter(number, facts, payload)
             elif kind == frames.ABANDON:
                 if branch := self._scopes.get(number):
+                    if branch.caller is not None and branch.caller.owed:
+                        branch.is_aborted = branch.caller.is_aborted
                     branch.cancel()
                 elif number == 0 and self.handlers is not None and self._main is not None:
-                    self.is_abandoned = True
+                    self.is_abandoned = self._main.is_aborted = True
                     self._main.cancel()
             elif kind == frames.CHECK and flags & frames.VALIDATE:
                 self.post(frames.CHECKED, number, payload=self.answer(flags, name.decode(), facts, payload))
@@ -615,7 +619,8 @@ class Execution(WorkflowLoop):
         branch = self._scopes[number] = self.create_task(coroutine, context=context)
         branch.cause, branch.path = call.cause, call.branch.path
         # A shield has the number of its call, and a map's items have the following ones.
-        branch.scope = Scope(number, call.branch.scope, "shield" if number == call.number else "plain")
+        branch.is_item = number != call.number
+        branch.scope = Scope(number, call.branch.scope, "item" if branch.is_item else "shield")
         branch.has_heard, branch.caller = has_heard, call.branch
         branch.add_done_callback(functools.partial(self._scope_ended, branch.scope))
         return branch

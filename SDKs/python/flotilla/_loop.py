@@ -27,7 +27,7 @@ _STOPPED_PATCH = "flotilla.await-stopped-task"
 #: The modules for which `run_in_executor` runs its function at once, as workflow code. Adapters add to it.
 inline_executor_callers: set[str] = set()
 
-ScopeKind = Literal["plain", "saga", "failing saga", "handler", "shield"]
+ScopeKind = Literal["plain", "saga", "failing saga", "handler", "shield", "item"]
 
 
 class Scope:
@@ -59,6 +59,13 @@ class Scope:
         """Returns the handler that this is part of, or else the root."""
         scope = self
         while scope.outer is not None and scope.kind != "handler":
+            scope = scope.outer
+        return scope
+
+    def item(self) -> "Scope":
+        """Returns the item of a map that this is part of, or else the root."""
+        scope = self
+        while scope.outer is not None and scope.kind != "item":
             scope = scope.outer
         return scope
 
@@ -206,7 +213,9 @@ class Branch(asyncio.Task[Any]):
     #: The failed call that this task cleans up after, and the last one that it has handled.
     unwinding = handled = 0
     is_in_failed_group = False
-    #: Whether its latest cancellation has come from a group or a saga, for the error of other code.
+    #: Whether it runs an item of its caller's map.
+    is_item = False
+    #: Whether its latest cancellation has come from a group, a saga, a map or a handler, for the error of other code.
     is_aborted = False
     #: The `TaskGroup` whose cancellation of its body, this task, has been delayed.
     failed_group: object = None
@@ -279,7 +288,8 @@ class Branch(asyncio.Task[Any]):
         """Returns this task, and those that wait for it directly or not."""
         waiting = [self]
         for each in waiting:
-            waiting += [watcher for _, watcher in each._watchers if watcher not in waiting]
+            watchers = [watcher for _, watcher in each._watchers] + [each.caller or each] * each.is_item
+            waiting += [watcher for watcher in watchers if watcher not in waiting]
         return waiting
 
     def cancel_after_cleanup(self, group: object = None) -> bool:

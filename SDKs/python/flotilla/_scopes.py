@@ -252,6 +252,8 @@ async def map(
             if len(problems) == _tolerance(len(listed), tolerates, until) + 1 and unfinished > 1 and concurrency != 1:
                 for each in problems:
                     execution.pause_if_refused(each)
+                for branch in branches.values():
+                    branch.is_aborted = branch.is_aborted or not branch.cancelling()
             raise
         finally:
             unfinished -= 1

@@ -75,7 +75,8 @@ class _Tool:
         self.name, self.key, self.task = name, key, required("a tool").create_task(run())
         self.origin, self.is_inline, self.caller = origin.get(), is_inline, asyncio.current_task()
         self.is_abandoned = self.is_in_doubt = self.is_interrupted = False
-        required("a tool").outlasts_function = _is_in_plain_tool
+        self.item = (execution := required("a tool")).branch().scope.item()
+        execution.outlasts_function, execution.outlasts_scope = _is_in_plain_tool, _is_in_tool
 
     def steps(self) -> dict[Call, Invocation]:
         return open_steps(lambda step: self in step.context.get(_enclosing_tools, ()))
@@ -95,6 +96,12 @@ class _Tool:
         if not self.is_interrupted and not self.task.done() and not required("a tool").spares(self.task):
             self.is_interrupted = True
             self.task.cancel_after_cleanup()
+
+
+def _is_in_tool() -> bool:
+    """Whether this is the code of a running tool, outside the maps that the tool itself starts."""
+    item = required("a tool").branch().scope.item()
+    return any(tool.item is item and not tool.task.done() for tool in _enclosing_tools.get()[-1:])
 
 
 def _is_in_plain_tool(task: object) -> bool:
@@ -190,7 +197,7 @@ class AgentRun:
             self._outer._tools += self._tools
             self._is_over = True
             return
-        if isinstance(problem, Exception) and not has_timed_out and self._root._error is None:
+        if problem is not None and (is_aborted or isinstance(problem, Exception)) and not has_timed_out:
             self._warn_of_running_tools(problem)
         try:
             # `gather` leaves the other agents of a node running.
@@ -212,7 +219,7 @@ class AgentRun:
                 await check(problem)
 
     async def _finish_aborted_tools(self) -> None:
-        """Waits for their steps, until a timeout or a cancellation around the group or the saga."""
+        """Waits for their steps, until a timeout or a cancellation around the group, the saga or the map."""
         execution = self._execution
         execution.aborted_waits += (own := (execution.branch(), execution.create_future()),)
         try:
@@ -223,7 +230,7 @@ class AgentRun:
         finally:
             execution.aborted_waits = tuple(each for each in execution.aborted_waits if each is not own)
 
-    def _warn_of_running_tools(self, problem: Exception) -> None:
+    def _warn_of_running_tools(self, problem: BaseException) -> None:
         for tool in self._tools if "GraphBubbleUp" not in _class_names(problem) else ():
             if tool.steps():
                 tool.warn_of_lost_result()

@@ -54,6 +54,11 @@ struct CallTree {
         return (scope, scopes[outer]?.isCancelled == true ? cancel(scope.calls) : [])
     }
 
+    /// Keeps the cancellation of its scope from an open call. The host can still cancel it.
+    mutating func detach(_ number: UInt32) {
+        if let scope = calls[number]?.scope { scopes[scope]?.calls.remove(number) }
+    }
+
     mutating func remove(_ number: UInt32) -> Call? {
         guard let call = calls.removeValue(forKey: number) else { return nil }
         scopes[call.scope]?.calls.remove(number)

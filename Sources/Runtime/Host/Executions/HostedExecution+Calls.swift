@@ -110,10 +110,11 @@ extension HostedExecution {
         var step = StepCall(hosted: call.name, key: nil, policy: nil, runs: .atLeastOnce)
         if !call.payload.isEmpty { step.arguments = call.payload }
         if !call.options.isEmpty {
-            let options = try call.options("key", "retry", "atMostOnce", "transactional")
+            let options = try call.options("key", "retry", "atMostOnce", "transactional", "outlastsScope")
             (step.key, step.policy) = (try options["key"].map(Self.label), try options.retry())
             if try options.flag("atMostOnce") == true { step.runs = .atMostOnce }
             step.isTransactional = try options.flag("transactional") == true
+            if try options.flag("outlastsScope") == true { state.withLock { $0.tree.detach(call.call) } }
         }
         step.didFail = { [self, number = call.call] in state.withLock { _ = $0.handles.failedSteps.insert(number) } }
         let isReplayed = Lock(false)
