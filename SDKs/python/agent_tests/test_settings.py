@@ -96,12 +96,15 @@ async def test_a_response_that_fails_on_the_server_is_retried_until_it_is_reject
 
 
 @pytest.mark.parametrize("hints", [{}, {"return": Command}])
-async def test_a_step_that_is_a_node_cannot_return_a_command(hints):
+async def test_a_step_inside_a_node_cannot_return_a_command(hints):
     async def route(state):
         return Command(goto="ship")
 
+    async def node(state):
+        return await flotilla.step(route)(state)
+
     route.__annotations__ = hints
-    builder = StateGraph(dict).add_node("route", flotilla.step(route)).add_node("ship", lambda state: state)
+    builder = StateGraph(dict).add_node("route", node).add_node("ship", lambda state: state)
     with pytest.raises(flotilla.RunFailed, match="build the Command"):
         await result_of(graphs.output(builder.add_edge(START, "route").compile()))
 

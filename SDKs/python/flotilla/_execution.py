@@ -71,6 +71,8 @@ class Execution(WorkflowLoop):
     outlasts_function: Callable[[object], bool] | None = None
     #: Tells whether the running code is such a tool. The adapters, and not the engine, then cancel its steps.
     outlasts_scope: Callable[[], bool] | None = None
+    #: Gets each at-most-once step and a function that calls it, because a graph may run its node again.
+    guard_step: Callable[[Any, Callable[[], Awaitable[Any]]], Coroutine[Any, Any, Any]] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
     observe_end: Callable[[BaseException | None], None] | None = None
     _grace: Grace | None = None

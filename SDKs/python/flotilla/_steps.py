@@ -202,7 +202,10 @@ class Step(Generic[P, R]):
         if type(loop) is Execution:
             if self._hazards.calls_left > 0:
                 warn_if_wrapped(self)
-            recorded = self._record(loop, args, kwargs)
+            if self._at_most_once and loop.guard_step is not None:
+                recorded = loop.guard_step(self, functools.partial(self._record, loop, args, kwargs))
+            else:
+                recorded = self._record(loop, args, kwargs)
             # Python's warning of a call that is never awaited shows this name.
             recorded.__qualname__ = self.name  # type: ignore[attr-defined]
             loop.newest_step = _dropped_calls.watch(recorded, self.name, sys._getframe(1))
@@ -387,6 +390,9 @@ class Step(Generic[P, R]):
             return False
         return _is_in_cleanup(branch) and await patched(_CLEANUP_PATCH)
 
+
+# LangGraph takes a node's input schema from these annotations if there are any, and otherwise from the function's.
+Step.__call__.__annotations__ = {}
 
 if TYPE_CHECKING:
 

@@ -64,6 +64,7 @@ from ._overtaken import Turn
 from ._repeated_keys import Repeats, own_part
 from ._replay import digest, local, retried_failures, settled
 from ._retries import retry_after
+from ._start_order import in_line
 from ._tool_threads import thread_slot
 from ._withdrawals import emit_in_step
 
@@ -208,7 +209,13 @@ async def _call(body: Body, identity: object) -> Any:
     return await body()
 
 
-def _seeing_originals(retry: Retry) -> Retry:
+def is_own_step(step: Step[..., Any]) -> bool:
+    """Whether a step is that of `record` or of a tool."""
+    return step.function is _call.function
+
+
+def seeing_originals(retry: Retry) -> Retry:
+    """Returns a policy that judges the errors behind `CallFailed`."""
     return dataclasses.replace(
         retry,
         never=UNRECORDED,
@@ -304,7 +311,7 @@ async def _record(
             )
         return outcome | ({"changes": changed} if changed else {})
 
-    retry = _seeing_originals(options.retry) if options.retry else None
+    retry = seeing_originals(options.retry) if options.retry else None
     try:
         outcome = await _call.options(name=name, retry=retry, at_most_once=options.at_most_once)(attempt, identity)
     except (StepFailed, CallFailed) as failure:
@@ -382,9 +389,11 @@ async def call_tool(
     # The tool's own task has no owner.
     agent, execution = owner(), required("a tool")
 
-    async def announced() -> Any:
+    async def announced(await_turn: Body | None = None) -> Any:
         if show:
             await events.emit(call)
+        if await_turn is not None:
+            await await_turn()
         if is_blocking and not options.inline and (attempt := _attempts.current.get()) is not None:
             # A cancellation then waits for the result, although a framework runs the thread.
             attempt.is_blocking = True
@@ -399,14 +408,17 @@ async def call_tool(
                 await events.emit(ToolResult(call.call_id, call.name, text, shown[1]))
         return result
 
-    async def attempt(repeats: Repeats) -> Any:
+    async def attempt(repeats: Repeats, await_turn: Body) -> Any:
         _check_arguments(call.name)
         repeats.inherit_key()
         may_write = context is not None and access.get() not in (None, "reads")
+        if is_blocking:
+            # Later tools must not wait for a free thread.
+            await await_turn()
         async with thread_slot() if is_blocking else contextlib.nullcontext():
             with watching_threads(call.name) if may_write else contextlib.nullcontext():
                 try:
-                    return await announced()
+                    return await announced(await_turn)
                 except asyncio.CancelledError:
                     if options.at_most_once and not execution.is_over:
                         warn(f"at-most-once tool '{call.name}' was interrupted, and may have done a part of its work")
@@ -414,12 +426,13 @@ async def call_tool(
 
     async def as_step(turn: Turn | None) -> Any:
         changes, repeats = Changes(context), Repeats(call.name, identity[1], agent)
-        tool = functools.partial(attempt, repeats)
         try:
             with noting(), repeats.noting_failure():
                 await repeats.find_key()
                 name, overlaps = f"tool:{call.name}", not takes_turns(context)
-                return await _record(name, tool, options, identity, changes, origin.get(), usage, direct, overlaps)
+                with in_line() as await_turn:
+                    tool = functools.partial(attempt, repeats, await_turn)
+                    return await _record(name, tool, options, identity, changes, origin.get(), usage, direct, overlaps)
         except Exception:
             if turn is not None and not required("a tool").is_over:
                 await turn.note_failure(changes)

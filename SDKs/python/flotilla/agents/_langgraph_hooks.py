@@ -33,9 +33,9 @@ from langgraph.store.memory import InMemoryStore
 from langgraph.types import Command
 
 from .. import _attempts, _loop
-from .._execution import in_workflow, running
+from .._execution import in_workflow, required, running
 from ..errors import WrongState
-from . import _langgraph_chains, _langgraph_numbers, _langgraph_refusals, _langgraph_sends
+from . import _langgraph_chains, _langgraph_numbers, _langgraph_refusals, _langgraph_sends, _langgraph_steps
 from ._agent_runs import AgentRun, proceed
 from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
@@ -222,6 +222,7 @@ def _in_node(config: Any, input: object) -> Iterator[None]:
     numbering, started = asking, None
     if in_workflow() and config and "configurable" in config and (run := run_of(config)):
         running_node.set(config)
+        required("a node").guard_step = _langgraph_steps.guard_step
         if (own := requests_of(config).setdefault(run.task_id, Requests())) not in holders:
             enclosing_requests.set((*holders, own))
         if SCRATCHPAD in config["configurable"] and (outer is None or run_of(outer) is not run):
@@ -395,6 +396,7 @@ def install() -> None:
     _langgraph_numbers.install()
     _langgraph_refusals.install()
     _langgraph_sends.install()
+    _langgraph_steps.install()
     vars(_retry).update(_should_retry_on=should_retry_on, time=_Overlay(time, monotonic=_monotonic, time=_time))
     vars(_retry).update(_reset_interrupt_counter=prepare_retry, _arun_with_timeout=run_timed)
     vars(_retry).update(asyncio=_Overlay(asyncio, sleep=sleep))

@@ -97,7 +97,7 @@ def _model_node(function: Any) -> Any:
 
 def _refuse_command(_: object) -> NoReturn:
     """A `Command` would come back as a dict, whose keys LangGraph ignores."""
-    raise Unencodable("a Command cannot be recorded; call the step from an async node, and build the Command there")
+    raise Unencodable("only a step that is itself a node can return a Command; build the Command in the node")
 
 
 def _name_schemas(spec: Any) -> None:

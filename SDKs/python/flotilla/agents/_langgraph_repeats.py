@@ -47,7 +47,7 @@ def check_retry(config: Any) -> None:
     """Precedes a node's retry, which starts its nested graphs from the beginning."""
     prefix = config["configurable"].get("checkpoint_ns", "") + "|"
     if any(each.startswith(prefix) for each in _unrepeatable()):
-        raise WrongState("a node cannot be retried, because its nested graph has called an at-most-once tool")
+        raise WrongState("a node cannot be retried, because its nested graph has called an at-most-once tool or step")
 
 
 def _called_from(checkpoint: object) -> set[tuple[object, str]]:
@@ -68,7 +68,7 @@ def note_checkpoint(parent: Any, source: object) -> None:
         _replaced(parent).clear()
 
 
-def _check_replaced(config: Any, run: Any, name: str, identity: str) -> None:
+def _check_replaced(config: Any, run: Any, name: str, identity: str, kind: str) -> None:
     """An update of the state replaces an interrupted task with one that knows none of its calls."""
     facts = config["metadata"]
     key = "callers", config["configurable"].get("thread_id"), facts.get("langgraph_node"), identity
@@ -76,12 +76,12 @@ def _check_replaced(config: Any, run: Any, name: str, identity: str) -> None:
     is_replaced = (facts.get("langgraph_node"), name) in _replaced(config)
     if is_replaced or any(task in interrupted_tasks() and at != step for task, at in callers.items()):
         raise WrongState(
-            f"an unfinished node starts over, and would repeat at-most-once tool '{name}'; "
+            f"an unfinished node starts over, and would repeat at-most-once {kind} '{name}'; "
             "pass the new state as Command(resume=..., update=...)"
         )
 
 
-def _check_nested(config: Any, name: str) -> None:
+def _check_nested(config: Any, name: str, kind: str) -> None:
     """A nested graph continues after an interrupt only if it shares the checkpoints of the graph around it."""
     own, step = config["configurable"], config["metadata"].get("langgraph_step", 0)
     graph = own.get("checkpoint_ns", "").rpartition("|")[0]
@@ -93,18 +93,18 @@ def _check_nested(config: Any, name: str) -> None:
         earlier = [(place, at) for run, place, at, id in calls if run is not run_of(outer) and id != checkpoint]
         if any(not is_saved or (place == graph and step <= at) for place, at in earlier):
             raise WrongState(
-                f"a node runs again, and its nested graph would repeat at-most-once tool '{name}'; "
+                f"a node runs again, and its nested graph would repeat at-most-once {kind} '{name}'; "
                 "let that graph inherit the checkpointer and the thread, or move it to a node of its own"
             )
         calls.append((run_of(outer), graph, step, checkpoint))
 
 
-def check_start(config: Any, name: str, identity: str) -> None:
-    """Precedes a call of an at-most-once tool that its node does not remember."""
+def check_start(config: Any, name: str, identity: str, kind: str = "tool") -> None:
+    """Precedes a call of an at-most-once tool or step that its node does not remember."""
     if (run := run_of(config)) is not None:
         _unrepeatable().add(run.checkpoint_ns)
         with noting():
-            _check_replaced(config, run, name, identity)
-            _check_nested(config, name)
+            _check_replaced(config, run, name, identity, kind)
+            _check_nested(config, name, kind)
         for each in (*outer_nodes.get(), config):
             _called_from(run_of(each).checkpoint_id).add((config["metadata"].get("langgraph_node"), name))

@@ -15,6 +15,7 @@ from ._agent_runs import ends_agent
 from ._endings import endings
 from ._langgraph_nodes import has_idle_timeout
 from ._langgraph_repeats import check_retry
+from ._langgraph_steps import judged_errors
 
 _run, _should_retry_on, _prepare = _retry.arun_with_retry, _retry._should_retry_on, _retry._reset_interrupt_counter
 _run_timed = _retry._arun_with_timeout
@@ -82,7 +83,10 @@ async def run_timed(task: Any, config: Any, timeout: Any, *args: Any, **kwargs: 
 
 
 def should_retry_on(retry_policy: Any, exc: Exception) -> bool:
-    return not (in_workflow() and ends_agent(exc)) and _should_retry_on(retry_policy, exc)
+    if not in_workflow():
+        return _should_retry_on(retry_policy, exc)
+    errors = [] if ends_agent(exc) else judged_errors(retry_policy.retry_on, exc)
+    return any(_should_retry_on(retry_policy, each) for each in errors)
 
 
 def prepare_retry(config: Any) -> Any:

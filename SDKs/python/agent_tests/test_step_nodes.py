@@ -1,0 +1,260 @@
+"""Steps as the nodes of a graph, and inside those."""
+
+import contextlib
+import functools
+import operator
+import sys
+from typing import Annotated, Literal, TypedDict
+
+import pydantic
+import pytest
+from langchain.agents import create_agent
+from langchain.agents.middleware import dynamic_prompt
+from langchain_core.messages import AIMessage, RemoveMessage
+from langgraph.cache.memory import InMemoryCache
+from langgraph.checkpoint.memory import InMemorySaver
+from langgraph.func import entrypoint, task
+from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.types import Command, RetryPolicy, Send, interrupt
+
+import flotilla
+from flotilla import _encoding
+from shops import refusal_of, result_of
+from test_langgraph import chat, confirm, output, result_of_node
+
+pytestmark = pytest.mark.flotilla
+
+QUICK = {"initial_interval": 0.01, "jitter": False}
+
+
+class Order(TypedDict):
+    cents: int
+    notes: Annotated[list, operator.add]
+
+
+class Pricing(TypedDict, total=False):
+    cents: int
+    discount: int
+
+
+class Parcel(pydantic.BaseModel):
+    label: str | None = None
+    weight: int | None = None
+
+
+def sequence(schema, *nodes, **options):
+    builder = StateGraph(schema)
+    for number, node in enumerate(nodes):
+        builder.add_node(str(number), node, **options).add_edge(str(number - 1) if number else START, str(number))
+    return builder
+
+
+async def final_state(builder, input):
+    return await result_of(lambda _: builder.compile().ainvoke(input))
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_a_step_keeps_the_input_schema_of_its_function(is_async):
+    def coupon(state: Order) -> Pricing:
+        return {"discount": 30}
+
+    def charge(state: Pricing) -> Order:
+        return {"cents": state["cents"] - state["discount"], "notes": sorted(state)}
+
+    async def async_charge(state: Pricing) -> Order:
+        return charge(state)
+
+    builder = sequence(Order, coupon, flotilla.step(async_charge if is_async else charge))
+    assert await final_state(builder, {"cents": 100}) == {"cents": 70, "notes": ["cents", "discount"]}
+
+
+async def test_a_step_may_return_a_part_of_its_annotated_state():
+    async def note(state: Order) -> Order:
+        return {"notes": ["fragile"]}
+
+    assert await final_state(sequence(Order, flotilla.step(note)), {"cents": 1}) == {"cents": 1, "notes": ["fragile"]}
+
+
+async def labelled(state, label="A"):
+    return Parcel(label=label)
+
+
+@pytest.mark.parametrize(
+    "node",
+    [
+        flotilla.step(labelled),
+        flotilla.step(lambda state: labelled(state), name="decorated"),
+        functools.partial(flotilla.step(labelled), label="A"),
+    ],
+)
+async def test_a_returned_model_updates_only_the_fields_that_it_has_set(node):
+    assert await final_state(sequence(Parcel, node), {"weight": 2}) == {"label": "A", "weight": 2}
+
+
+async def test_a_step_may_return_messages():
+    async def replace(state: MessagesState) -> MessagesState:
+        return {"messages": [RemoveMessage(state["messages"][0].id), AIMessage("summary")]}
+
+    state = await final_state(sequence(MessagesState, flotilla.step(replace)), {"messages": [("user", "hello")]})
+    assert [(each["type"], each["content"]) for each in state["messages"]] == [("ai", "summary")]
+
+
+async def test_a_step_may_steer_its_graph():
+    async def route(state: Order) -> Command[Literal["ship"]]:
+        return Command(goto="ship", update={"cents": 2})
+
+    async def spread(state: Order) -> list[Send]:
+        return [Send("note", {"notes": [each]}) for each in "ab"]
+
+    builder = sequence(Order, flotilla.step(route)).add_node("ship", lambda state: None)
+    builder.add_node("note", lambda state: state).add_conditional_edges("ship", flotilla.step(spread))
+    assert await final_state(builder, {"cents": 1}) == {"cents": 2, "notes": ["a", "b"]}
+
+
+async def test_a_step_cannot_interrupt():
+    builder = sequence(Order, flotilla.step(lambda state: interrupt("Sure?"), name="ask"))
+    with pytest.raises(flotilla.RunFailed, match="step 'ask' interrupts its graph"):
+        await final_state(builder, {"cents": 1})
+
+
+async def test_a_hook_of_middleware_may_be_an_async_step(server):
+    async def prompt(request) -> str:
+        return "Be brief."
+
+    await result_of(output(create_agent(chat(), middleware=[dynamic_prompt(flotilla.step(prompt))])), "hello")
+    assert server.requests[0]["messages"][0]["content"] == "Be brief."
+
+
+class DeclinedError(ValueError):
+    pass
+
+
+@pytest.mark.parametrize("is_node", [False, True])
+@pytest.mark.parametrize(
+    ("error", "policy", "attempts"),
+    [
+        (ValueError, {}, 1),
+        (ConnectionError, {}, 3),
+        (ConnectionResetError, {"retry_on": ConnectionError}, 3),
+        (DeclinedError, {"retry_on": [KeyError, DeclinedError]}, 3),
+        (ValueError, {"retry_on": ConnectionError}, 1),
+    ],
+)
+async def test_a_retry_policy_judges_the_steps_own_error(error, policy, attempts, is_node):
+    @flotilla.step(at_most_once=True)
+    async def charge(state):
+        ledger.append("charged")
+        raise error("no")
+
+    async def caller(state):
+        await charge(state)
+
+    ledger = []
+    builder = sequence(Order, charge if is_node else caller, retry_policy=RetryPolicy(**QUICK, **policy))
+    with pytest.raises(flotilla.RunFailed, match=error.__name__):
+        await final_state(builder, {"cents": 1})
+    assert len(ledger) == attempts
+
+
+async def test_an_operators_retry_redoes_a_failed_node():
+    @flotilla.step(retry=flotilla.Retry(2, delay=0.01))
+    def charge(state):
+        ledger.append("tried")
+        if len(ledger) <= 2:
+            raise KeyError("no")
+        return {"cents": 0}
+
+    @flotilla.workflow(strict=True)
+    async def shop():
+        return await sequence(Order, charge).compile().ainvoke({"cents": 1})
+
+    ledger = []
+    async with flotilla.Node([shop], memory=True) as node:
+        run = await node.start(shop)
+        with pytest.raises(flotilla.RunFailed, match="KeyError"):
+            await run.result(timeout=30)
+        await run.retry()
+        assert (await run.result(timeout=30))["cents"] == 0
+
+
+@pytest.fixture
+def charge():
+    @flotilla.step(at_most_once=True)
+    async def charge(order):
+        charge.ledger.append(order)
+
+    charge.ledger = []
+    return charge
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+async def test_a_retry_of_a_node_does_not_repeat_an_at_most_once_step(charge, is_nested):
+    async def node(state):
+        await (sequence(dict, charge).compile().ainvoke({}) if is_nested else charge("A1"))
+        raise ConnectionError("no")
+
+    with pytest.raises(flotilla.RunFailed, match="at-most-once"):
+        await final_state(sequence(Order, node, retry_policy=RetryPolicy(**QUICK)), {"cents": 1})
+    assert len(charge.ledger) == 1
+
+
+async def test_a_resumed_node_does_not_repeat_an_at_most_once_step(charge):
+    async def body():
+        await charge("A1")
+        confirm()
+
+    with pytest.raises(flotilla.RunFailed, match="at-most-once step 'charge'"):
+        await result_of_node(body)
+    assert charge.ledger == ["A1"]
+
+
+async def test_at_most_once_steps_may_follow_an_interrupt_and_precede_it_in_a_task(charge):
+    async def body():
+        await task(charge)("deposit")
+        confirm()
+        for each in "rest", "tip":
+            await charge(each)
+
+    await result_of_node(body)
+    assert charge.ledger == ["deposit", "rest", "tip"]
+
+
+async def test_a_loop_of_a_graph_may_pass_an_at_most_once_step_again(charge):
+    builder = sequence(Order, charge, lambda state: {"cents": state["cents"] - 1})
+    builder.add_conditional_edges("1", lambda state: "0" if state["cents"] else "__end__")
+    await final_state(builder, {"cents": 2})
+    assert [each["cents"] for each in charge.ledger] == [2, 1]
+
+
+@pytest.fixture
+def no_adapter(monkeypatch):
+    monkeypatch.delitem(sys.modules, "flotilla.langgraph")
+    _encoding.warn.cache_clear()
+
+
+async def nothing(state):
+    return state
+
+
+@pytest.mark.parametrize(
+    "build",
+    [
+        lambda: sequence(dict, nothing).compile(InMemorySaver()),
+        lambda: sequence(dict, nothing).compile(cache=InMemoryCache()),
+        lambda: sequence(dict, nothing, retry_policy=RetryPolicy()).compile(),
+        lambda: sequence(dict, nothing, error_handler=nothing).compile(),
+        lambda: entrypoint()(nothing),
+    ],
+)
+async def test_a_graph_that_could_repeat_work_needs_the_adapter(build, no_adapter):
+    async def ask(_):
+        with contextlib.suppress(Exception):
+            await build().ainvoke({}, {"configurable": {"thread_id": "1"}})
+
+    assert "import flotilla.langgraph" in await refusal_of(ask)
+
+
+async def test_the_log_asks_for_the_adapter_for_any_other_graph(no_adapter, caplog):
+    assert await final_state(sequence(dict, nothing), {"cents": 1}) == {"cents": 1}
+    assert "import flotilla.langgraph" in caplog.text
+    caplog.clear()
