@@ -53,8 +53,8 @@ async def final_state(builder, input):
     return await result_of(lambda _: builder.compile().ainvoke(input))
 
 
-@pytest.mark.parametrize("is_async", [False, True])
-async def test_a_step_keeps_the_input_schema_of_its_function(is_async):
+@pytest.mark.parametrize("kind", ["plain", "async", "method"])
+async def test_a_step_keeps_the_input_schema_of_its_function(kind):
     def coupon(state: Order) -> Pricing:
         return {"discount": 30}
 
@@ -64,7 +64,13 @@ async def test_a_step_keeps_the_input_schema_of_its_function(is_async):
     async def async_charge(state: Pricing) -> Order:
         return charge(state)
 
-    builder = sequence(Order, coupon, flotilla.step(async_charge if is_async else charge))
+    class Till:
+        @flotilla.step
+        async def charge(self, state: Pricing) -> Order:
+            return charge(state)
+
+    nodes = {"plain": flotilla.step(charge), "async": flotilla.step(async_charge), "method": Till().charge}
+    builder = sequence(Order, coupon, nodes[kind])
     assert await final_state(builder, {"cents": 100}) == {"cents": 70, "notes": ["cents", "discount"]}
 
 
@@ -196,6 +202,16 @@ async def test_a_retry_of_a_node_does_not_repeat_an_at_most_once_step(charge, is
     with pytest.raises(flotilla.RunFailed, match="at-most-once"):
         await final_state(sequence(Order, node, retry_policy=RetryPolicy(**QUICK)), {"cents": 1})
     assert len(charge.ledger) == 1
+
+
+async def test_a_retry_of_a_node_may_call_an_at_most_once_step_with_another_key(charge):
+    async def node(state, runtime):
+        await charge.options(key=(attempt := runtime.execution_info.node_attempt))(attempt)
+        if attempt == 1:
+            raise ConnectionError("no")
+
+    await final_state(sequence(Order, node, retry_policy=RetryPolicy(**QUICK)), {"cents": 1})
+    assert charge.ledger == [1, 2]
 
 
 async def test_a_resumed_node_does_not_repeat_an_at_most_once_step(charge):

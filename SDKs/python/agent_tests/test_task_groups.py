@@ -102,15 +102,52 @@ async def test_a_running_tool_finishes_after_a_handler_has_failed_and_the_log_na
     assert "tool 'A1' finishes although its agent has failed" in caplog.text
 
 
+async def detached(ask):
+    await asyncio.wait([asyncio.create_task(ask())])
+
+
 @pytest.mark.parametrize("name", SHOPS)
-async def test_a_map_with_enough_successes_interrupts_the_tool(name):
+@pytest.mark.parametrize("code", [in_map, beside_a_handler])
+@pytest.mark.parametrize("is_wait_for", [False, True])
+async def test_a_timeout_inside_a_cancelled_scope_interrupts_the_tool(is_wait_for, code, name):
+    async def limited():
+        async with asyncio.timeout(None if is_wait_for else 600):
+            await (asyncio.wait_for(ask("A1"), 600) if is_wait_for else ask("A1"))
+
+    ask = SHOPS[name]((till := Till()).pay)
+    async with started(lambda _: code(limited)) as run:
+        await end_sibling(run, till, "fail")
+        await run._session.skip(600)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result(timeout=30)
+    assert till.log == ["began"]
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_an_agent_in_its_own_task_ends_with_the_item_of_a_failed_map(name, server):
+    async def work(script):
+        with contextlib.suppress(flotilla.Rejected):
+            await in_map(lambda: detached(lambda: ask(script)))
+        await asyncio.wait(asyncio.all_tasks() - {asyncio.current_task()})
+
+    ask = SHOPS[name]((till := Till()).pay)
+    async with started(work, "A1;A1") as run:
+        await end_sibling(run, till, "fail")
+        till.may_end.set()
+        await run.result(timeout=30)
+    assert (till.log, len(server.requests)) == (["began", "paid"], 1)
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize("code", [lambda ask: ask(), detached, as_task, in_saga, in_map])
+async def test_a_map_with_enough_successes_interrupts_the_tool(code, name):
     async def race(script):
-        branches = [lambda: ask(script), flotilla.Signal("win").receive]
+        branches = [lambda: code(lambda: ask(script)), flotilla.Signal("win").receive]
         return (await flotilla.map(lambda each: each(), branches, until=1)).values
 
     ask = SHOPS[name]((till := Till()).pay)
     async with started(race, "A1") as run:
-        await till.began.wait()
+        await (end_sibling(run, till, "fail") if code in (as_task, in_saga, in_map) else till.began.wait())
         await run.signal("win", "first")
         assert await run.result(timeout=30) == ["first"]
     assert till.log == ["began"]

@@ -86,6 +86,8 @@ class Execution(WorkflowLoop):
         self.calls: dict[int, Call | Timer] = {}
         #: What the open steps and the registered undo steps run.
         self.invocations: dict[int, Invocation] = {}
+        #: The open ones that the engine does not cancel with their scope.
+        self.outlasting_steps: dict[Call, None] = {}
         self.queries: dict[str, Callable[[bytes], bytes]] = {}
         #: The predicates of open conditions. Each returns the value to record, or None.
         self.conditions: dict[int, Callable[[], bytes | None]] = {}
@@ -184,10 +186,10 @@ class Execution(WorkflowLoop):
                 if branch := self._scopes.get(number):
                     if branch.caller is not None and branch.caller.owed:
                         branch.is_aborted = branch.caller.is_aborted
-                    branch.cancel()
+                    self._abandon(branch, branch.item)
                 elif number == 0 and self.handlers is not None and self._main is not None:
                     self.is_abandoned = self._main.is_aborted = True
-                    self._main.cancel()
+                    self._abandon(self._main, self.root)
             elif kind == frames.CHECK and flags & frames.VALIDATE:
                 self.post(frames.CHECKED, number, payload=self.answer(flags, name.decode(), facts, payload))
             elif kind == frames.CHECK:
@@ -206,6 +208,19 @@ class Execution(WorkflowLoop):
                 if (value := look()) is not None:
                     self.post(frames.FOUND, number, payload=value)
                     del self.conditions[number]
+
+    def _abandon(self, branch: Branch, scope: Scope | None) -> None:
+        """Cancels the task of a scope. The steps that outlast it finish only if the reason is an error elsewhere."""
+        if scope is not None:
+            scope.is_abandoned = True
+            for call in self.outlasting_steps:
+                if not scope.reaches(call.branch.scope):
+                    continue
+                if branch.is_aborted:
+                    call.branch.owed = call.branch.owed or max(1, call.branch.cancelling())
+                else:
+                    call.withdraw()
+        branch.cancel()
 
     def _cancel_blocked_task(self) -> bool:
         """Gives the run's cancellation to a task that waits for a queue, a lock or an event, if nothing can wake it."""
@@ -621,8 +636,8 @@ class Execution(WorkflowLoop):
         branch = self._scopes[number] = self.create_task(coroutine, context=context)
         branch.cause, branch.path = call.cause, call.branch.path
         # A shield has the number of its call, and a map's items have the following ones.
-        branch.is_item = number != call.number
-        branch.scope = Scope(number, call.branch.scope, "item" if branch.is_item else "shield")
+        branch.scope = Scope(number, call.branch.scope, "shield" if number == call.number else "item")
+        branch.item = None if number == call.number else branch.scope
         branch.has_heard, branch.caller = has_heard, call.branch
         branch.add_done_callback(functools.partial(self._scope_ended, branch.scope))
         return branch

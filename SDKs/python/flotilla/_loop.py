@@ -35,13 +35,15 @@ ScopeKind = Literal["plain", "saga", "failing saga", "handler", "shield", "item"
 class Scope:
     """A part of the workflow function that the engine knows by number."""
 
-    __slots__ = ("is_open", "kind", "number", "outer")
+    __slots__ = ("is_abandoned", "is_open", "kind", "number", "outer")
 
     def __init__(self, number: int, outer: "Scope | None", kind: ScopeKind = "plain") -> None:
         self.kind = kind
         self.number = number
         self.outer = outer
         self.is_open = True
+        #: Whether the engine has cancelled it.
+        self.is_abandoned = False
 
     def nearest(self) -> "Scope":
         """Returns this scope, or the nearest open one around it."""
@@ -77,6 +79,12 @@ class Scope:
         while scope.outer is not None and not (scope.is_open and scope.kind == "shield"):
             scope = scope.outer
         return scope.kind == "shield"
+
+    def reaches(self, inner: "Scope") -> bool:
+        """Whether the cancellation of this scope applies to another."""
+        while inner is not self and inner.outer is not None and not (inner.is_open and inner.kind == "shield"):
+            inner = inner.outer
+        return inner is self
 
     def contains(self, inner: "Scope | None") -> bool:
         """Whether a scope is this one, or inside it."""
@@ -215,8 +223,10 @@ class Branch(asyncio.Task[Any]):
     #: The failed call that this task cleans up after, and the last one that it has handled.
     unwinding = handled = 0
     is_in_failed_group = False
-    #: Whether it runs an item of its caller's map.
-    is_item = False
+    #: The item of its caller's map that it runs.
+    item: Scope | None = None
+    #: Its timeouts that the engine has cancelled with their scope.
+    lost_timeouts: tuple[asyncio.TimerHandle, ...] = ()
     #: Whether its latest cancellation has come from a group, a saga, a map or a handler, for the error of other code.
     is_aborted = False
     #: The `TaskGroup` whose cancellation of its body, this task, has been delayed.
@@ -290,7 +300,7 @@ class Branch(asyncio.Task[Any]):
         """Returns this task, and those that wait for it directly or not."""
         waiting = [self]
         for each in waiting:
-            watchers = [watcher for _, watcher in each._watchers] + [each.caller or each] * each.is_item
+            watchers = [watcher for _, watcher in each._watchers] + ([each.caller or each] if each.item else [])
             waiting += [watcher for watcher in watchers if watcher not in waiting]
         return waiting
 

@@ -191,7 +191,7 @@ class Step(Generic[P, R]):
         if instance is None or self._method_kind is staticmethod:
             return self
         bound = self._copy()
-        bound.function = types.MethodType(self.function, instance)
+        bound.function = vars(bound)["__wrapped__"] = types.MethodType(self.function, instance)
         if self._summary is not None:
             bound._summary = functools.partial(self._summary, instance)
         bound._describer = self._describer.bound_to(instance)
@@ -331,6 +331,8 @@ class Step(Generic[P, R]):
         description = self._describer.describe(args, kwargs)
         settings = self._options if execution.outlasts_scope is None else self._options_in(execution.outlasts_scope)
         call = execution.call(frames.STEP, self.name, settings, description)
+        if outlasts_scope := settings is not self._options:
+            execution.outlasting_steps[call] = None
         if is_checked := self._hazards.calls_left > 0:
             identity = (execution.number, branch.scope.number, self.name, self._options, description)
             self._hazards.check_object(self.name, identity, self.function)
@@ -358,6 +360,8 @@ class Step(Generic[P, R]):
             return result if sent is marked else _field_sets.restored(result, sent)
         finally:
             execution.invocations.pop(call.number, None)
+            if outlasts_scope:
+                del execution.outlasting_steps[call]
         try:
             return await self._record(execution, args, kwargs)
         finally:

@@ -21,6 +21,7 @@ from .._continuation import is_shielded
 from .._encoding import warn
 from .._error_classes import causes
 from .._execution import required, running
+from .._shield import shield
 from .._transcript_versions import enclosing_readers
 from ..errors import FlotillaError, OutcomeUnknown, ResultTooLarge, RunCancelled, Unencodable, WrongState
 from ._replay import settled
@@ -138,6 +139,9 @@ class AgentRun:
         self._enclosing: tuple[_Tool, ...] = _enclosing_tools.get()
         self._owner: AgentRun = outer._owner if outer and outer._enclosing == self._enclosing else self
         self._error: FlotillaError | None = None
+        item = self._execution.branch().scope.item()
+        #: The cancellation of that scope ends the run, even in a task that the scope's own does not wait for.
+        self._item = None if item.is_abandoned else item
         self._tools: list[_Tool] = []
         self._effects: list[_Effect] = outer._effects if outer else []
 
@@ -222,11 +226,17 @@ class AgentRun:
         """Waits for their steps, until a timeout or a cancellation around the group, the saga or the map."""
         execution = self._execution
         execution.aborted_waits += (own := (execution.branch(), execution.create_future()),)
-        try:
+        deadline = deadline_around(own[0], execution.calls.values()) if self._steps() else None
+
+        async def wait() -> None:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(deadline_around(own[0]) if self._steps() else None):
+                async with asyncio.timeout_at(deadline):
                     while not own[1].done() and (steps := self._steps()):
                         await asyncio.wait([*steps, own[1]], return_when=asyncio.FIRST_COMPLETED)
+
+        try:
+            # Only a shield can have a timer in a cancelled scope.
+            await (wait() if deadline is None else shield(wait()))
         finally:
             execution.aborted_waits = tuple(each for each in execution.aborted_waits if each is not own)
 
@@ -363,7 +373,8 @@ def proceed() -> None:
         run._interrupt_abandoned()
     if run._root._error is not None:
         raise run._root._error
-    if (run._is_failing or any(tool.is_abandoned for tool in _enclosing_tools.get())) and not _is_cleanup():
+    is_stopped = run._is_failing or (run._item is not None and run._item.is_abandoned)
+    if (is_stopped or any(tool.is_abandoned for tool in _enclosing_tools.get())) and not _is_cleanup():
         raise asyncio.CancelledError
 
 

@@ -430,7 +430,7 @@ async def call_tool(
             with noting(), repeats.noting_failure():
                 await repeats.find_key()
                 name, overlaps = f"tool:{call.name}", not takes_turns(context)
-                with in_line() as await_turn:
+                with in_line(agent) as await_turn:
                     tool = functools.partial(attempt, repeats, await_turn)
                     return await _record(name, tool, options, identity, changes, origin.get(), usage, direct, overlaps)
         except Exception:

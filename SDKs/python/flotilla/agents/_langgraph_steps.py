@@ -17,7 +17,7 @@ from .. import _error_classes, _failures
 from .._annotations import Annotation
 from .._execution import in_workflow
 from .._steps import Step
-from ..errors import FlotillaError, RunCancelled, StepFailed, WrongState
+from ..errors import FlotillaError, RunCancelled, StepFailed, Unencodable, WrongState
 from ._agent_runs import UNRECORDED, noting
 from ._calls import is_own_step, seeing_originals
 from ._errors import CallFailed, restore, without_inputs
@@ -26,14 +26,18 @@ from ._langgraph_nodes import enclosing_call
 from ._langgraph_repeats import check_start, run_of, running_node
 from ._langgraph_results import dump, load
 from ._replay import local
+from ._sources import package_of
 
 
-def _recorded(result: object) -> Any:
+def _recorded(name: str, result: object) -> Any:
     """Plain JSON stays readable on the run's page."""
     with contextlib.suppress(TypeError, ValueError):
         if repr(plain := json.loads(json.dumps(result))) == repr(result) and not has_large_number(plain):
             return {"update": plain}
-    return dump(result)
+    try:
+        return dump(result)
+    except Unencodable as problem:
+        raise Unencodable(str(problem).replace("of a tool", f"of step '{name}'", 1)) from None
 
 
 @contextlib.contextmanager
@@ -54,7 +58,7 @@ def _for_graph(step: Step[..., Any]) -> Step[..., Any]:
     async def finish(start: Callable[[], Awaitable[Any]]) -> Any:
         with _carrying_errors(step.name):
             result = await start()
-        return _recorded(result)
+        return _recorded(step.name, result)
 
     async def on_loop(*args: Any, **kwargs: Any) -> Any:
         return await finish(functools.partial(step.function, *args, **kwargs))
@@ -63,7 +67,7 @@ def _for_graph(step: Step[..., Any]) -> Step[..., Any]:
         with _carrying_errors(step.name):
             result = step.function(*args, **kwargs)
         # A decorator may hide that the function is async.
-        return finish(lambda: result) if inspect.isawaitable(result) else _recorded(result)
+        return finish(lambda: result) if inspect.isawaitable(result) else _recorded(step.name, result)
 
     own = step.options(retry=step._retry and seeing_originals(step._retry))
     own.function = functools.wraps(step.function)(on_loop if step._is_async else on_thread)
@@ -98,9 +102,11 @@ async def _invoke_step(self: RunnableCallable, *args: Any, **kwargs: Any) -> Any
 
 
 def _subclasses(kinds: object) -> list[Any]:
-    found = [each for each in (kinds if isinstance(kinds, list | tuple) else [kinds]) if isinstance(each, type)]
+    """Leaves out those of other packages, which only the step may have imported. A replay would lack them."""
+    given = kinds if isinstance(kinds, list | tuple) else [kinds]
+    found = [each for each in given if isinstance(each, type) and issubclass(each, Exception)]
     for each in found:
-        found += type.__subclasses__(each)
+        found += [kind for kind in each.__subclasses__() if package_of(kind) == package_of(each)]
     return found
 
 
@@ -127,7 +133,7 @@ async def guard_step(step: Step[..., Any], start: Callable[[], Awaitable[Any]]) 
     if (config := running_node.get()) is None or is_own_step(step):
         return await start()
     run = run_of(config)
-    runs = local(("unrepeatable steps", run.task_id, enclosing_call.get(), step.name), list[Any])
+    runs = local(("unrepeatable steps", run.task_id, enclosing_call.get(), step.name, step._options), list[Any])
     if any(each is not run for each in runs):
         with noting():
             raise WrongState(
