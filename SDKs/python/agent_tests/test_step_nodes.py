@@ -10,7 +10,7 @@ import pydantic
 import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import dynamic_prompt
-from langchain_core.messages import AIMessage, RemoveMessage
+from langchain_core.messages import AIMessage, RemoveMessage, SystemMessage
 from langgraph.cache.memory import InMemoryCache
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.func import entrypoint, task
@@ -19,7 +19,7 @@ from langgraph.types import Command, RetryPolicy, Send, interrupt
 
 import flotilla
 from flotilla import _encoding
-from shops import refusal_of, result_of
+from shops import deployed, refusal_of, result_of
 from test_langgraph import chat, confirm, output, result_of_node
 
 pytestmark = pytest.mark.flotilla
@@ -103,6 +103,53 @@ async def test_a_step_may_return_messages():
 
     state = await final_state(sequence(MessagesState, flotilla.step(replace)), {"messages": [("user", "hello")]})
     assert [(each["type"], each["content"]) for each in state["messages"]] == [("ai", "summary")]
+
+
+@pytest.mark.parametrize("prompt", ["old", "new"])
+@pytest.mark.parametrize(
+    ("update", "kept"),
+    [
+        (lambda state: {"messages": [*state["messages"], AIMessage("found")]}, ["prompt", "hello", "found"]),
+        (lambda state: state, ["prompt", "hello"]),
+        (lambda state: Command(update={"messages": [RemoveMessage(state["messages"][0].id)]}), ["hello"]),
+    ],
+)
+async def test_a_past_update_refers_to_the_messages_of_the_deployed_code(update, kept, prompt):
+    async def body(settings, wait):
+        state = await graph.ainvoke({"messages": [settings["system"], ("user", "hello")]})
+        await wait()
+        return [each.text for each in state["messages"]]
+
+    graph = sequence(MessagesState, flotilla.step(update, name="update")).compile()
+    # Each process draws other IDs for the messages of a module.
+    async with deployed({"system": SystemMessage("old")}, {"system": SystemMessage(prompt)}, body) as run:
+        assert await run.result(timeout=30) == [prompt if each == "prompt" else each for each in kept]
+
+
+async def test_the_id_of_a_message_does_not_identify_a_call():
+    describe = flotilla.step(nothing)._describer.describe
+    first, second, other = (describe(([SystemMessage(text, id=id)],), {}) for text, id in ("a1", "a2", "b1"))
+    assert first == second != other
+
+
+async def test_an_edit_in_place_reaches_the_graph_as_it_does_without_a_step():
+    def note(state):
+        state["notes"].append("fragile")
+        state["cents"] += 1
+        return state
+
+    plain = await sequence(Order, note).compile().ainvoke({"cents": 1, "notes": ["new"]})
+    builder = sequence(Order, flotilla.step(note))
+    assert await result_of(lambda _: builder.compile().ainvoke({"cents": 1, "notes": ["new"]})) == plain
+
+
+async def test_an_edit_that_the_update_lacks_is_refused():
+    def pay(state):
+        state["notes"][25]["paid"] = True
+        return {"cents": 0}
+
+    with pytest.raises(flotilla.RunFailed, match="step 'pay' has changed its input in place"):
+        await final_state(sequence(Order, flotilla.step(pay)), {"cents": 1, "notes": [{} for _ in range(50)]})
 
 
 async def test_a_step_may_steer_its_graph():

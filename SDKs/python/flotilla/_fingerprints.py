@@ -198,7 +198,9 @@ def _reader(kind: type) -> Callable[[Any, int], object]:
     if dataclasses.is_dataclass(kind):
         names = sorted(field.name for field in dataclasses.fields(kind))
     elif hasattr(kind, "model_validate_json"):
-        names = sorted(getattr(kind, "model_fields", ()))
+        # Each process draws other IDs for LangChain's messages in a module.
+        is_message = any(each.__module__ == "langchain_core.messages.base" for each in kind.__mro__)
+        names = sorted(name for name in getattr(kind, "model_fields", ()) if not (is_message and name == "id"))
     else:
         return next((read for base, read in _READERS.items() if issubclass(kind, base)), _placeholder)
     found = {name: inspect.getattr_static(kind, name, None) for name in names}

@@ -35,7 +35,14 @@ from langgraph.types import Command
 from .. import _attempts, _loop
 from .._execution import in_workflow, required, running
 from ..errors import WrongState
-from . import _langgraph_chains, _langgraph_numbers, _langgraph_refusals, _langgraph_sends, _langgraph_steps
+from . import (
+    _langgraph_chains,
+    _langgraph_numbers,
+    _langgraph_refusals,
+    _langgraph_sends,
+    _langgraph_step_nodes,
+    _langgraph_steps,
+)
 from ._agent_runs import AgentRun, proceed
 from ._approvals import Requests, enclosing_requests
 from ._calls import is_in_agent_step, refuse, refuse_in_step
@@ -396,7 +403,7 @@ def install() -> None:
     _langgraph_numbers.install()
     _langgraph_refusals.install()
     _langgraph_sends.install()
-    _langgraph_steps.install()
+    _langgraph_step_nodes.install()
     vars(_retry).update(_should_retry_on=should_retry_on, time=_Overlay(time, monotonic=_monotonic, time=_time))
     vars(_retry).update(_reset_interrupt_counter=prepare_retry, _arun_with_timeout=run_timed)
     vars(_retry).update(asyncio=_Overlay(asyncio, sleep=sleep))
