@@ -6,7 +6,8 @@ import contextlib
 import pytest
 
 import flotilla
-from flotilla import _encoding
+import test_openai_agents as runners
+from flotilla import _encoding, openai_agents
 from shops import SHOPS, started
 from test_agent_runs import Till, node_of
 
@@ -85,6 +86,20 @@ async def test_a_running_tool_finishes(code, end, name):
         await end_sibling(run, till, end)
         till.may_end.set()
         with pytest.raises(flotilla.RunCancelled if end == "cancel" else flotilla.RunFailed):
+            await run.result(timeout=30)
+    assert till.log == ["began", "paid"]
+
+
+@pytest.mark.parametrize("depth", [1, 2])
+@pytest.mark.parametrize("code", [as_task, in_saga, in_map])
+async def test_the_running_tool_of_a_delegate_finishes(code, depth):
+    agent = runners.shop(tools=[openai_agents.tool((till := Till()).pay, at_most_once=True)])
+    for _ in range(depth):
+        agent = runners.shop(tools=[agent.as_tool("A1", "Asks.")])
+    async with started(lambda script: code(lambda: runners.output(agent)(script)), "A1") as run:
+        await end_sibling(run, till, "fail")
+        till.may_end.set()
+        with pytest.raises(flotilla.RunFailed):
             await run.result(timeout=30)
     assert till.log == ["began", "paid"]
 

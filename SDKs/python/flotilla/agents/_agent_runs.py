@@ -197,8 +197,8 @@ class AgentRun:
         is_cancelled = isinstance(problem, asyncio.CancelledError)
         is_aborted = is_cancelled and self._execution.branch().is_aborted
         # LangGraph cancels a subgraph whose sibling has failed, so only the outer graph knows the reason.
-        if is_cancelled and not is_aborted and self._outer is not None and not self._outer._is_over:
-            self._outer._tools += self._tools
+        if is_cancelled and not is_aborted and (outer := self._running_outer()) is not None:
+            outer._tools += self._tools
             self._is_over = True
             return
         if problem is not None and (is_aborted or isinstance(problem, Exception)) and not has_timed_out:
@@ -226,12 +226,17 @@ class AgentRun:
         """Waits for their steps, until a timeout or a cancellation around the group, the saga or the map."""
         execution = self._execution
         execution.aborted_waits += (own := (execution.branch(), execution.create_future()),)
-        deadline = deadline_around(own[0], execution.calls.values()) if self._steps() else None
+
+        def open_tools() -> list[Call]:
+            # A framework may leave its delegates before they have passed their tools on.
+            return self._steps() or [*open_steps(self._is_nested)]
+
+        deadline = deadline_around(own[0], execution.calls.values()) if open_tools() else None
 
         async def wait() -> None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(deadline):
-                    while not own[1].done() and (steps := self._steps()):
+                    while not own[1].done() and (steps := open_tools()):
                         await asyncio.wait([*steps, own[1]], return_when=asyncio.FIRST_COMPLETED)
 
         try:
@@ -239,6 +244,12 @@ class AgentRun:
             await (wait() if deadline is None else shield(wait()))
         finally:
             execution.aborted_waits = tuple(each for each in execution.aborted_waits if each is not own)
+
+    def _running_outer(self) -> "AgentRun | None":
+        run = self._outer
+        while run is not None and run._is_over:
+            run = run._outer
+        return run
 
     def _warn_of_running_tools(self, problem: BaseException) -> None:
         for tool in self._tools if "GraphBubbleUp" not in _class_names(problem) else ():
