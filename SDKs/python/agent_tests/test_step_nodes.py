@@ -11,6 +11,7 @@ import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import dynamic_prompt
 from langchain_core.messages import AIMessage, RemoveMessage, SystemMessage
+from langgraph._internal._runnable import RunnableCallable
 from langgraph.cache.memory import InMemoryCache
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.func import entrypoint, task
@@ -141,6 +142,17 @@ async def test_an_edit_in_place_reaches_the_graph_as_it_does_without_a_step():
     plain = await sequence(Order, note).compile().ainvoke({"cents": 1, "notes": ["new"]})
     builder = sequence(Order, flotilla.step(note))
     assert await result_of(lambda _: builder.compile().ainvoke({"cents": 1, "notes": ["new"]})) == plain
+
+
+def scribble(state):
+    state["scratch"] = state.pop("cents")
+    return {"notes": [state["scratch"]]}
+
+
+async def test_a_node_may_change_the_dict_that_holds_the_members_of_its_state():
+    assert await final_state(sequence(Order, flotilla.step(scribble)), {"cents": 1}) == {"cents": 1, "notes": [1]}
+    with pytest.raises(flotilla.RunFailed, match="in place"):
+        await final_state(sequence(dict, flotilla.step(lambda state: state.update(cents=2), name="pay")), {"cents": 1})
 
 
 async def test_an_edit_that_the_update_lacks_is_refused():
@@ -315,6 +327,23 @@ async def test_a_graph_that_could_repeat_work_needs_the_adapter(build, no_adapte
             await build().ainvoke({}, {"configurable": {"thread_id": "1"}})
 
     assert "import flotilla.langgraph" in await refusal_of(ask)
+
+
+async def test_a_result_from_before_the_import_of_the_adapter_is_replayed(monkeypatch):
+    @flotilla.step
+    async def weigh(state) -> Parcel:
+        return Parcel(label=None, weight=2)
+
+    async def body(settings, wait):
+        with monkeypatch.context() as patches:
+            if not settings["has_adapter"]:
+                patches.setattr(RunnableCallable, "ainvoke", RunnableCallable.ainvoke.__wrapped__)
+            state = await sequence(Parcel, weigh).compile().ainvoke({})
+        await wait()
+        return [state["weight"]]
+
+    async with deployed({"has_adapter": False}, {"has_adapter": True}, body) as run:
+        assert await run.result(timeout=10) == [2]
 
 
 async def test_the_log_asks_for_the_adapter_for_any_other_graph(no_adapter, caplog):

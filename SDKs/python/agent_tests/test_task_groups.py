@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 
 import pytest
 
@@ -121,21 +122,73 @@ async def detached(ask):
     await asyncio.wait([asyncio.create_task(ask())])
 
 
-@pytest.mark.parametrize("name", SHOPS)
-@pytest.mark.parametrize("code", [in_map, beside_a_handler])
-@pytest.mark.parametrize("is_wait_for", [False, True])
-async def test_a_timeout_inside_a_cancelled_scope_interrupts_the_tool(is_wait_for, code, name):
+async def detached_in_map(ask):
+    await in_map(lambda: detached(ask))
+
+
+async def in_a_handler(ask):
+    async def start():
+        await ask()
+
+    flotilla.Signal("start").handle(start)
+    await flotilla.checkpoint("handling", True)
+    await beside_a_handler(asyncio.Event().wait)
+
+
+@pytest.mark.parametrize(
+    ("code", "is_wait_for", "name"),
+    [
+        *((in_map, False, name) for name in SHOPS),
+        *(
+            (code, is_wait_for, "langgraph")
+            for code in (beside_a_handler, in_a_handler)
+            for is_wait_for in (False, True)
+        ),
+        (in_map, True, "openai-agents"),
+        (detached_in_map, False, "openai-agents"),
+    ],
+)
+async def test_a_timeout_inside_a_cancelled_scope_interrupts_the_tool(code, is_wait_for, name):
     async def limited():
-        async with asyncio.timeout(None if is_wait_for else 600):
-            await (asyncio.wait_for(ask("A1"), 600) if is_wait_for else ask("A1"))
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(None if is_wait_for else 600):
+                await (asyncio.wait_for(ask("A1"), 600) if is_wait_for else ask("A1"))
 
     ask = SHOPS[name]((till := Till()).pay)
     async with started(lambda _: code(limited)) as run:
+        if code is in_a_handler:
+            await run.checkpoint("handling")
+            await run.signal("start", None)
         await end_sibling(run, till, "fail")
         await run._session.skip(600)
         with pytest.raises(flotilla.RunFailed):
             await run.result(timeout=30)
     assert till.log == ["began"]
+
+
+async def test_the_timeout_of_an_inline_tool_holds_after_its_map_has_failed():
+    async def A1(order: str) -> None:
+        async with asyncio.timeout(600):
+            await flotilla.step(till.pay)(order)
+
+    till, ask = Till(), SHOPS["openai-agents"](A1, inline=True)
+    async with started(lambda script: in_map(lambda: ask(script)), "A1") as run:
+        await end_sibling(run, till, "fail")
+        await run._session.skip(600)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result(timeout=30)
+    assert till.log == ["began"]
+
+
+async def after_a_caught_failure(ask):
+    async def refuse():
+        raise flotilla.Rejected("no")
+
+    with contextlib.suppress(ExceptionGroup):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(refuse())
+            await asyncio.Event().wait()
+    await ask()
 
 
 @pytest.mark.parametrize("name", SHOPS)
@@ -154,7 +207,7 @@ async def test_an_agent_in_its_own_task_ends_with_the_item_of_a_failed_map(name,
 
 
 @pytest.mark.parametrize("name", SHOPS)
-@pytest.mark.parametrize("code", [lambda ask: ask(), detached, as_task, in_saga, in_map])
+@pytest.mark.parametrize("code", [lambda ask: ask(), detached, after_a_caught_failure, as_task, in_saga, in_map])
 async def test_a_map_with_enough_successes_interrupts_the_tool(code, name):
     async def race(script):
         branches = [lambda: code(lambda: ask(script)), flotilla.Signal("win").receive]
@@ -165,6 +218,8 @@ async def test_a_map_with_enough_successes_interrupts_the_tool(code, name):
         await (end_sibling(run, till, "fail") if code in (as_task, in_saga, in_map) else till.began.wait())
         await run.signal("win", "first")
         assert await run.result(timeout=30) == ["first"]
+    # A task logs an error that nothing has read when it is freed.
+    gc.collect()
     assert till.log == ["began"]
 
 

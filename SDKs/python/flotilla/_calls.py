@@ -174,8 +174,8 @@ class Timer(asyncio.TimerHandle):
             if not isinstance(error, asyncio.CancelledError):
                 # Nothing waits for a timer, so nothing could catch this. The timeout must not be ignored.
                 self.execution.pause(f"a timeout cannot be set: {error}")
-            elif self.branch is not None:
-                self.branch.lost_timeouts += (self,)
+            elif self.execution.outlasting_steps is not None:
+                self.execution.outlasting_steps.keep_timeout(self)
         elif isinstance(error, asyncio.CancelledError):
             self.sleeper.cancel()
         else:

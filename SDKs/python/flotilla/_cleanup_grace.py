@@ -213,17 +213,10 @@ def can_wait(callback: object, task: Branch) -> bool:
     return not (_cleanup.is_running() or _cleanup.handles_cancellation())
 
 
-def deadline_around(task: Branch, calls: Iterable[Call | Timer]) -> float | None:
-    """Returns the first one of the timeouts around a cancelled task that no longer work.
-
-    The engine cancels those in a cancelled scope. On Python 3.11, a cancelled `wait_for` ignores its own.
-    """
-    waiters = task.waiters()
-    frames = (each.cr_frame for waiter in waiters for each in _coroutines(waiter))
+def deadline_around(task: Branch) -> float | None:
+    """Returns the first one of the calls of `wait_for` around a task. On Python 3.11, a cancelled one ignores it."""
+    frames = (each.cr_frame for waiter in task.waiters() for each in _coroutines(waiter))
     timers = [each.f_locals.get("timeout_handle") for each in frames if each and each.f_code.co_name == "wait_for"]
-    if abandoned := [each for each in waiters if each.scope.item().is_abandoned]:
-        timers += [each for each in calls if isinstance(each, Timer) and not each.sleeper and each.branch in abandoned]
-        timers += [each for waiter in abandoned for each in waiter.lost_timeouts if not each.cancelled()]
     return min((each.when() for each in timers if isinstance(each, Timer)), default=None)
 
 

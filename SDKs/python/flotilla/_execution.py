@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from ._attempts import Invocation
     from ._handlers import Handlers
     from ._host import Host
+    from ._outlasting_steps import OutlastingSteps
     from ._workflows import RunInfo, Workflow
 
 # `asyncio.sleep` is recognized by the callback that it passes to `call_later`.
@@ -69,8 +70,8 @@ class Execution(WorkflowLoop):
     before_failure: Callable[[Exception], Awaitable[None]] | None = None
     #: Tells the tasks of their tools, which the function's end does not interrupt.
     outlasts_function: Callable[[object], bool] | None = None
-    #: Tells whether the running code is such a tool. The adapters, and not the engine, then cancel its steps.
-    outlasts_scope: Callable[[], bool] | None = None
+    #: The steps of those tools.
+    outlasting_steps: "OutlastingSteps | None" = None
     #: Gets each at-most-once step and a function that calls it, because a graph may run its node again.
     guard_step: Callable[[Any, Callable[[], Awaitable[Any]]], Coroutine[Any, Any, Any]] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
@@ -86,8 +87,6 @@ class Execution(WorkflowLoop):
         self.calls: dict[int, Call | Timer] = {}
         #: What the open steps and the registered undo steps run.
         self.invocations: dict[int, Invocation] = {}
-        #: The open ones that the engine does not cancel with their scope.
-        self.outlasting_steps: dict[Call, None] = {}
         self.queries: dict[str, Callable[[bytes], bytes]] = {}
         #: The predicates of open conditions. Each returns the value to record, or None.
         self.conditions: dict[int, Callable[[], bytes | None]] = {}
@@ -183,13 +182,13 @@ class Execution(WorkflowLoop):
                 elif self.handlers is not None and number in self.handlers.waits:
                     self._scopes[number] = self.handlers.enter(number, facts, payload)
             elif kind == frames.ABANDON:
-                if branch := self._scopes.get(number):
-                    if branch.caller is not None and branch.caller.owed:
-                        branch.is_aborted = branch.caller.is_aborted
-                    self._abandon(branch, branch.item)
+                if (branch := self._scopes.get(number)) and (item := branch.item) and (caller := branch.caller):
+                    self._abandon(branch, item, caller.is_aborted if caller.owed else item.has_failed_sibling)
+                elif branch:
+                    branch.cancel()
                 elif number == 0 and self.handlers is not None and self._main is not None:
-                    self.is_abandoned = self._main.is_aborted = True
-                    self._abandon(self._main, self.root)
+                    self.is_abandoned = True
+                    self._abandon(self._main, self.root, True)
             elif kind == frames.CHECK and flags & frames.VALIDATE:
                 self.post(frames.CHECKED, number, payload=self.answer(flags, name.decode(), facts, payload))
             elif kind == frames.CHECK:
@@ -209,17 +208,11 @@ class Execution(WorkflowLoop):
                     self.post(frames.FOUND, number, payload=value)
                     del self.conditions[number]
 
-    def _abandon(self, branch: Branch, scope: Scope | None) -> None:
-        """Cancels the task of a scope. The steps that outlast it finish only if the reason is an error elsewhere."""
-        if scope is not None:
-            scope.is_abandoned = True
-            for call in self.outlasting_steps:
-                if not scope.reaches(call.branch.scope):
-                    continue
-                if branch.is_aborted:
-                    call.branch.owed = call.branch.owed or max(1, call.branch.cancelling())
-                else:
-                    call.withdraw()
+    def _abandon(self, branch: Branch, scope: Scope, is_aborted: bool) -> None:
+        """Cancels the task of a scope. `is_aborted` says that the reason is an error elsewhere."""
+        scope.is_abandoned, branch.is_aborted = True, is_aborted
+        if self.outlasting_steps is not None:
+            self.outlasting_steps.abandon(scope, is_aborted)
         branch.cancel()
 
     def _cancel_blocked_task(self) -> bool:
@@ -332,6 +325,7 @@ class Execution(WorkflowLoop):
             table.clear()
         self._main = self._start = self.continuation = self._own_error = self._interruption = None
         self.handlers = self.observe_end = self.agent_state = self.before_failure = self._grace = None
+        self.outlasting_steps = None
 
     # Calls
 

@@ -35,7 +35,7 @@ ScopeKind = Literal["plain", "saga", "failing saga", "handler", "shield", "item"
 class Scope:
     """A part of the workflow function that the engine knows by number."""
 
-    __slots__ = ("is_abandoned", "is_open", "kind", "number", "outer")
+    __slots__ = ("has_failed_sibling", "is_abandoned", "is_open", "kind", "number", "outer")
 
     def __init__(self, number: int, outer: "Scope | None", kind: ScopeKind = "plain") -> None:
         self.kind = kind
@@ -44,6 +44,8 @@ class Scope:
         self.is_open = True
         #: Whether the engine has cancelled it.
         self.is_abandoned = False
+        #: Whether the failure of another item has ended its map.
+        self.has_failed_sibling = False
 
     def nearest(self) -> "Scope":
         """Returns this scope, or the nearest open one around it."""
@@ -225,8 +227,6 @@ class Branch(asyncio.Task[Any]):
     is_in_failed_group = False
     #: The item of its caller's map that it runs.
     item: Scope | None = None
-    #: Its timeouts that the engine has cancelled with their scope.
-    lost_timeouts: tuple[asyncio.TimerHandle, ...] = ()
     #: Whether its latest cancellation has come from a group, a saga, a map or a handler, for the error of other code.
     is_aborted = False
     #: The `TaskGroup` whose cancellation of its body, this task, has been delayed.

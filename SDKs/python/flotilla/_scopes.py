@@ -253,7 +253,8 @@ async def map(
                 for each in problems:
                     execution.pause_if_refused(each)
                 for branch in branches.values():
-                    branch.is_aborted = branch.is_aborted or not branch.cancelling()
+                    if branch.item is not None:
+                        branch.item.has_failed_sibling = True
             raise
         finally:
             unfinished -= 1

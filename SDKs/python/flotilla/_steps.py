@@ -17,7 +17,6 @@ from ._attempts import Invocation, NestedCalls, current
 from ._captures import cells_of
 from ._codec import Codec
 from ._continuation import is_shielded
-from ._decoding import parse
 from ._encoding import Duration, duration, encode, options, present
 from ._execution import Execution, running
 from ._fingerprints import Describer
@@ -329,10 +328,12 @@ class Step(Generic[P, R]):
             args, kwargs = self._kept(args, kwargs)
         self._check_arguments(execution, args, kwargs)
         description = self._describer.describe(args, kwargs)
-        settings = self._options if execution.outlasts_scope is None else self._options_in(execution.outlasts_scope)
-        call = execution.call(frames.STEP, self.name, settings, description)
-        if outlasts_scope := settings is not self._options:
-            execution.outlasting_steps[call] = None
+        outlasting = execution.outlasting_steps
+        if outlasting is None or (self._retry and self._retry.cancel_with_run) or not outlasting.applies():
+            call = execution.call(frames.STEP, self.name, self._options, description)
+        else:
+            call = execution.call(frames.STEP, self.name, outlasting.marked(self._options), description)
+            outlasting.calls[call] = None
         if is_checked := self._hazards.calls_left > 0:
             identity = (execution.number, branch.scope.number, self.name, self._options, description)
             self._hazards.check_object(self.name, identity, self.function)
@@ -360,18 +361,13 @@ class Step(Generic[P, R]):
             return result if sent is marked else _field_sets.restored(result, sent)
         finally:
             execution.invocations.pop(call.number, None)
-            if outlasts_scope:
-                del execution.outlasting_steps[call]
+            if outlasting is not None:
+                outlasting.calls.pop(call, None)
         try:
             return await self._record(execution, args, kwargs)
         finally:
             # The task's own code has not seen the cancellation, so its next call gets it.
             branch.has_heard = False
-
-    def _options_in(self, outlasts_scope: Callable[[], bool]) -> bytes:
-        if (self._retry is not None and self._retry.cancel_with_run) or not outlasts_scope():
-            return self._options
-        return options(**parse(self._options or b"{}"), outlastsScope=True)
 
     async def _record_before_owed(self, execution: Execution, args: tuple[Any, ...], kwargs: dict[str, Any]) -> R:
         """Runs a cleanup step although its task was cancelled during the call before the cleanup."""

@@ -21,7 +21,7 @@ from .._continuation import is_shielded
 from .._encoding import warn
 from .._error_classes import causes
 from .._execution import required, running
-from .._shield import shield
+from .._outlasting_steps import OutlastingSteps
 from .._transcript_versions import enclosing_readers
 from ..errors import FlotillaError, OutcomeUnknown, ResultTooLarge, RunCancelled, Unencodable, WrongState
 from ._replay import settled
@@ -77,7 +77,8 @@ class _Tool:
         self.origin, self.is_inline, self.caller = origin.get(), is_inline, asyncio.current_task()
         self.is_abandoned = self.is_in_doubt = self.is_interrupted = False
         self.item = (execution := required("a tool")).branch().scope.item()
-        execution.outlasts_function, execution.outlasts_scope = _is_in_plain_tool, _is_in_tool
+        execution.outlasts_function = _is_in_plain_tool
+        execution.outlasting_steps = execution.outlasting_steps or OutlastingSteps(_is_in_tool)
 
     def steps(self) -> dict[Call, Invocation]:
         return open_steps(lambda step: self in step.context.get(_enclosing_tools, ()))
@@ -182,6 +183,8 @@ class AgentRun:
             self._note(problem)
             self.lose(self, problem)
             await self._end(problem)
+            if "NodeCancelledError" in _class_names(problem) and self._item is not None and self._item.is_abandoned:
+                raise asyncio.CancelledError from problem
             if not isinstance(problem, Exception) or self._root._error in (None, *causes(problem)):
                 raise
         else:
@@ -231,17 +234,11 @@ class AgentRun:
             # A framework may leave its delegates before they have passed their tools on.
             return self._steps() or [*open_steps(self._is_nested)]
 
-        deadline = deadline_around(own[0], execution.calls.values()) if open_tools() else None
-
-        async def wait() -> None:
+        try:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(deadline):
+                async with asyncio.timeout_at(deadline_around(own[0]) if open_tools() else None):
                     while not own[1].done() and (steps := open_tools()):
                         await asyncio.wait([*steps, own[1]], return_when=asyncio.FIRST_COMPLETED)
-
-        try:
-            # Only a shield can have a timer in a cancelled scope.
-            await (wait() if deadline is None else shield(wait()))
         finally:
             execution.aborted_waits = tuple(each for each in execution.aborted_waits if each is not own)
 

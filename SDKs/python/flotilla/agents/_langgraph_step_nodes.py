@@ -5,7 +5,7 @@ import copy
 import functools
 import inspect
 import json
-from collections.abc import Awaitable, Collection, Iterator
+from collections.abc import Awaitable, Iterator
 from typing import Any
 
 from langgraph._internal._runnable import RunnableCallable
@@ -14,7 +14,8 @@ from langgraph.types import Command
 
 from .. import _error_classes, _failures
 from .._annotations import Annotation
-from .._execution import in_workflow
+from .._encoding import encode
+from .._execution import in_workflow, required
 from .._steps import Step
 from ..errors import FlotillaError, StepFailed, Unencodable, WrongState
 from ._calls import seeing_originals
@@ -23,7 +24,10 @@ from ._events import has_large_number
 from ._langgraph_messages import with_messages
 from ._langgraph_repeats import run_of, running_node
 from ._langgraph_results import dump, load
-from ._langgraph_states import GivenState, StateCopies
+from ._langgraph_states import GivenState, StateCopies, has_members
+
+#: A result from before the import of the adapter lacks this key.
+_KEY = "flotilla.node"
 
 
 class _Update(Command[Any]):
@@ -55,7 +59,7 @@ def _recorded(name: str, result: object, copies: StateCopies) -> Any:
         raise WrongState(f"step '{name}' has changed its input in place, and its result lacks that change") from None
     commands, places = copies.with_references(commands)
     recorded = _dump(name, commands.update if isinstance(commands, _Update) else commands)
-    return recorded | {key: item for key, item in {"edits": edits, "places": places}.items() if item}
+    return {_KEY: recorded | {key: item for key, item in {"edits": edits, "places": places}.items() if item}}
 
 
 def _restored(name: str, recorded: Any, state: GivenState) -> Any:
@@ -79,7 +83,7 @@ def _carrying_errors(name: str) -> Iterator[None]:
         raise CallFailed(problem, {}, "") from without_inputs(problem)
 
 
-def _for_graph(step: Step[..., Any], state: GivenState) -> Step[..., Any]:
+def _for_graph(step: Step[..., Any], state: GivenState, is_disposable: bool) -> Step[..., Any]:
     """Returns a copy whose attempts get copies of the `state`. It ignores the return annotation, a whole state."""
 
     async def finish(result: Awaitable[Any], copies: StateCopies) -> Any:
@@ -89,6 +93,7 @@ def _for_graph(step: Step[..., Any], state: GivenState) -> Step[..., Any]:
 
     def start(*args: Any, **kwargs: Any) -> Any:
         own = (copies := StateCopies(state)).copies
+        own = {name: copy.copy(each) if is_disposable and has_members(each) else each for name, each in own.items()}
         with _carrying_errors(step.name):
             result = step.function(
                 *(own.get(str(place), each) for place, each in enumerate(args)),
@@ -105,19 +110,30 @@ def _for_graph(step: Step[..., Any], state: GivenState) -> Step[..., Any]:
     return node
 
 
-async def _run_node(bound: functools.partial[Any], injected: Collection[str], /, *args: Any, **kwargs: Any) -> Any:
+def _is_disposable(node: RunnableCallable, input: object) -> bool:
+    """Whether LangGraph has built an input for this call alone, as it does from the members of a state."""
+    with contextlib.suppress(KeyError, TypeError):
+        if running_node.get()["configurable"]["__pregel_read"](["__root__"]).get("__root__") is input:
+            return False
+    return not node.explode_args
+
+
+async def _run_node(bound: functools.partial[Any], node: RunnableCallable, /, *args: Any, **kwargs: Any) -> Any:
     step: Any = bound.func
     given = {str(place): each for place, each in enumerate(args, len(bound.args))}
-    state = GivenState(given | {name: each for name, each in kwargs.items() if name not in injected}).take()
+    state = GivenState(given | {name: each for name, each in kwargs.items() if name not in node.func_accepts}).take()
+    own = _for_graph(step, state, _is_disposable(node, args and args[0]))
     try:
-        recorded = await _for_graph(step, state)(*bound.args, *args, **bound.keywords | kwargs)
+        recorded = await own(*bound.args, *args, **bound.keywords | kwargs)
     except (StepFailed, CallFailed) as failure:
         if not isinstance(cause := failure.cause if isinstance(failure, StepFailed) else failure, CallFailed):
             raise
         # A step's `TypeError` is no bug of workflow code.
         _failures.mark_reported(problem := restore(cause.raised))
         raise problem from failure
-    return _restored(step.name, recorded, state)
+    if isinstance(recorded, dict) and _KEY in recorded:
+        return _restored(step.name, recorded[_KEY], state)
+    return await required("a node").decode(step._result.decode, encode(recorded), f"the result of step '{step.name}'")
 
 
 _invoke = RunnableCallable.ainvoke
@@ -130,7 +146,7 @@ async def _invoke_step(self: RunnableCallable, *args: Any, **kwargs: Any) -> Any
     bound = function if isinstance(function, functools.partial) else functools.partial(function)
     if in_workflow() and isinstance(bound.func, Step) and not bound.func._is_transactional:
         self = copy.copy(self)
-        self.afunc = functools.partial(_run_node, bound, self.func_accepts)
+        self.afunc = functools.partial(_run_node, bound, self)
     return await _invoke(self, *args, **kwargs)
 
 
