@@ -96,6 +96,22 @@ async def test_an_update_does_not_erase_what_an_inline_tool_has_appended():
         await result_of(ask)
 
 
+async def test_an_update_does_not_bring_back_what_an_inline_tool_has_cleared():
+    @tool(inline=True)
+    async def forget() -> None:
+        """Forgets."""
+        await history.clear()
+
+    async def ask(_: str) -> None:
+        await history.append("secret")
+        items = await history.read()
+        await output(create_agent(chat(), [forget]))("forget")
+        await update_transcript(history, [*items, "answer"])
+
+    with pytest.raises(flotilla.RunFailed, match="was cleared"):
+        await result_of(ask)
+
+
 async def test_an_update_without_a_read_does_not_disable_the_check_of_a_reader():
     async def reader() -> None:
         items = await history.read()

@@ -668,7 +668,8 @@ class Execution(WorkflowLoop):
 
     def _unhandled(self, problem: BaseException) -> bytes:
         """Returns the options that make a retry redo the failures that the function's exception has hidden."""
-        pending = _failures.origins(problem)
+        if pending := _failures.origins(problem):
+            pending += _failures.hidden(problem)
         calls = set()
         while pending:
             calls.add(call := pending.pop())
@@ -686,7 +687,9 @@ class Execution(WorkflowLoop):
                 branch.unseen.append(branch.unwinding)
             elif branch._exception is not None and not branch.is_in_failed_group:
                 # A TaskGroup raises its failures itself, and `except*` may handle some.
-                branch.unseen += _failures.origins(branch._exception)
+                branch.unseen += _failures.origins(branch._exception) + _failures.hidden(branch._exception)
+            if branch.cancelled() and self.agent_state is not None:
+                branch.unseen += [call for each in _tracebacks.errors_of(branch) for call in _failures.hidden(each)]
         if branch._exception is not None:
             _failures.make_printable(branch._exception)
             self._note_interrupt(branch._exception)

@@ -22,6 +22,7 @@ _STACK_BYTES_MAX = 3_900
 _STACK_MESSAGE_MAX = 500
 _ORIGIN = "_flotilla_origin"
 _CAUSE_OF = "_flotilla_cause_of"
+_HIDDEN = "_flotilla_hidden"
 _SNAPSHOT = "_flotilla_snapshot"
 _REPORTED = "_flotilla_reported"
 _CODE = "$code"
@@ -274,6 +275,17 @@ def origin(problem: BaseException, last_expired: int) -> tuple[int, bool]:
 def origins(problem: BaseException) -> list[int]:
     """Returns the failed calls behind an exception, or behind the members of a group."""
     return [call for leaf in _leaves(problem) if (call := origin(leaf, 0)[0])]
+
+
+def hide(problem: BaseException, calls: list[int]) -> None:
+    """Notes further failed calls that no code has handled, because this exception has come out in their place."""
+    if calls:
+        vars(problem)[_HIDDEN] = [*vars(problem).get(_HIDDEN, ()), *calls]
+
+
+def hidden(problem: BaseException) -> list[int]:
+    """Returns those of an exception, and of the ones that it passes on."""
+    return [call for link in chain(problem) for call in vars(link).get(_HIDDEN, ())]
 
 
 def make_printable(problem: BaseException) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import collections
 import dataclasses
 import weakref
+from collections.abc import Iterable
 from contextvars import ContextVar
 
 from ._execution import required
@@ -28,6 +29,8 @@ class Versions:
     def __init__(self) -> None:
         #: The number of writes.
         self.current = 0
+        #: The items of the latest read or update.
+        self.seen: list[object] = []
         self._tasks = weakref.WeakKeyDictionary[object, _Knowledge]()
         self._known = weakref.WeakSet[_Knowledge]()
         #: The latest reads that no update has used.
@@ -44,8 +47,8 @@ class Versions:
         if read in self._open:
             self._open.remove(read)
 
-    def note_read(self) -> None:
-        own = self._own()
+    def note_read(self, items: Iterable[object]) -> None:
+        own, self.seen = self._own(), [*items]
         own.version, own.is_read = self.current, True
         self._close(own)
         self._open.append(own)
@@ -65,9 +68,9 @@ class Versions:
         self._close(read)
         return None if read.version < 0 else read.version
 
-    def note_update(self) -> None:
+    def note_update(self, items: Iterable[object]) -> None:
         """The tasks around this one may get its items, unless they work on a read of their own."""
-        self._own().is_read = False
+        self._own().is_read, self.seen = False, [*items]
         for each in enclosing_readers.get():
             if each in self._known and not each.is_read:
                 each.version = self.current

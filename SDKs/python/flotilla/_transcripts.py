@@ -40,7 +40,7 @@ class Transcript(Generic[Value]):
     async def read(self) -> list[Value]:
         """Returns a copy of all items. The run pauses if one does not decode."""
         items = await self._read()
-        versions_of(self.name).note_read()
+        versions_of(self.name).note_read(items)
         return items
 
     async def _read(self) -> list[Value]:

@@ -66,7 +66,7 @@ async def run(agent: Agent[Any], input: Any, *, approval_timeout: Duration | Non
     outer = needs_same_approvals.get()
     needs_same_approvals.set(outer or options.get("session") is not None)
     try:
-        async with agent_run():
+        async with agent_run(is_loop=True):
             return await _run_with_approvals(agent, input, config, approval_timeout, options)
     finally:
         needs_same_approvals.set(outer)
@@ -122,7 +122,7 @@ async def _run_checked(self: AgentRunner, starting_agent: Agent[Any], *args: Any
     context = context.context if isinstance(context, agents.RunContextWrapper) else context
     _first_agent.set((starting_agent.name, context))
     try:
-        async with agent_run() if in_workflow() else contextlib.nullcontext():
+        async with agent_run(is_loop=True) if in_workflow() else contextlib.nullcontext():
             if in_workflow() and isinstance(input, str | list):
                 endings().begin(starting_agent.name, input, context)
             return await _run(self, starting_agent, *args, **kwargs)

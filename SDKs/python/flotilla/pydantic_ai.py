@@ -365,7 +365,7 @@ async def _as_agent_run(
     _output_schemas.set(schemas)
     try:
         with _pydantic_sessions.keeping_sessions():
-            async with agent_run():
+            async with agent_run(is_loop=True):
                 endings().begin(*start)
                 async with iteration as run:
                     yield run

@@ -9,6 +9,7 @@
 import asyncio
 import contextlib
 import dataclasses
+import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextvars import ContextVar
 from typing import Any
@@ -123,6 +124,8 @@ class AgentRun:
     wrapper: object = None
     #: The number of that wrapper's attempt.
     attempt = 1
+    #: Whether its loop passes each failure on or gives it to the model. A graph's own nodes may handle one.
+    is_loop = False
     #: Identifies the latest response of its model.
     response_id = ""
     #: These compare the run's end with the history. They get its error, or None, after its tools have ended.
@@ -144,6 +147,8 @@ class AgentRun:
         #: The cancellation of that scope ends the run, even in a task that the scope's own does not wait for.
         self._item = None if item.is_abandoned else item
         self._tools: list[_Tool] = []
+        #: The failed steps behind its latest request and the calls of the latest response, by their `origin`.
+        self.failures: dict[str, list[int]] = {}
         self._effects: list[_Effect] = outer._effects if outer else []
 
     @property
@@ -172,6 +177,17 @@ class AgentRun:
     @contextlib.asynccontextmanager
     async def ending(self) -> AsyncIterator[None]:
         """Ends the tools after the block, and raises the fatal error in place of its outcome."""
+        try:
+            async with self._ending():
+                yield
+        except BaseException as problem:
+            if self.is_loop and not self._execution.is_over:
+                # One retry by an operator then redoes them all.
+                _failures.hide(problem, [call for each in self.failures.values() for call in each])
+            raise
+
+    @contextlib.asynccontextmanager
+    async def _ending(self) -> AsyncIterator[None]:
         try:
             yield
         except BaseException as problem:
@@ -202,6 +218,7 @@ class AgentRun:
         # LangGraph cancels a subgraph whose sibling has failed, so only the outer graph knows the reason.
         if is_cancelled and not is_aborted and (outer := self._running_outer()) is not None:
             outer._tools += self._tools
+            outer.failures |= self.failures
             self._is_over = True
             return
         if problem is not None and (is_aborted or isinstance(problem, Exception)) and not has_timed_out:
@@ -310,10 +327,10 @@ def _is_cleanup() -> bool:
 
 
 @contextlib.asynccontextmanager
-async def agent_run(wrapper: object = None) -> AsyncIterator[None]:
+async def agent_run(wrapper: object = None, *, is_loop: bool = False) -> AsyncIterator[None]:
     """Makes its block one run of an agent."""
     async with (run := AgentRun()).ending():
-        run.wrapper = wrapper
+        run.wrapper, run.is_loop = wrapper, is_loop
         with run.entered():
             yield
 
@@ -459,6 +476,23 @@ def unrepeated(name: str, arguments: str) -> Iterator[None]:
         raise
 
 
+async def keeping_failure(body: Callable[[], Awaitable[Any]], key: str | None = None) -> Any:
+    """Makes a call of the running agent, and keeps its error until the agent repeats the call or handles that."""
+    forget_failures(key := origin.get() if key is None else key)
+    try:
+        return await body()
+    except Exception as problem:
+        if (run := _current.get()) is not None:
+            run.failures[key] = _failures.origins(problem) + _failures.hidden(problem)
+        raise
+
+
+def forget_failures(key: str | None = None) -> None:
+    """Follows the handling of one call's error, or of all."""
+    if (run := _current.get()) is not None:
+        run.failures = {} if key is None else {other: each for other, each in run.failures.items() if other != key}
+
+
 async def run_tool(name: str, arguments: str, body: Callable[[], Awaitable[Any]], is_inline: bool) -> Any:
     """Runs a tool in a task that belongs to the agent's run."""
     proceed()
@@ -469,7 +503,7 @@ async def run_tool(name: str, arguments: str, body: Callable[[], Awaitable[Any]]
             return await body()
         finally:
             _is_in_lone_tool.set(outer)
-    run._tools.append(tool := _Tool(name, (name, arguments), body, is_inline))
+    run._tools.append(tool := _Tool(name, (name, arguments), functools.partial(keeping_failure, body), is_inline))
     if (started := started_tools.get()) is not None:
         started.append(tool.task)
     try:

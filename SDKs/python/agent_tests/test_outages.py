@@ -1,0 +1,84 @@
+"""One retry by an operator redoes all the calls that an outage has failed."""
+
+import asyncio
+import collections
+
+import pytest
+
+import flotilla
+from shops import SHOPS
+
+pytestmark = pytest.mark.flotilla
+
+
+async def gathered(ask, scripts):
+    await asyncio.gather(*map(ask, scripts))
+
+
+async def grouped(ask, scripts):
+    async with asyncio.TaskGroup() as group:
+        for each in scripts:
+            group.create_task(ask(each))
+
+
+async def mapped(ask, scripts):
+    (await flotilla.map(ask, scripts)).get()
+
+
+async def as_one_agent(ask, scripts):
+    await ask(" ".join(scripts))
+
+
+async def retried_once(code, ask, repair):
+    @flotilla.workflow
+    async def shop() -> None:
+        await code(ask, ["a", "b", "c"])
+
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        run = await node.start(shop)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        repair()
+        await run.retry()
+        await run.result()
+
+
+def tools_of(service):
+    def declare(letter):
+        async def send() -> None:
+            service[letter] += 1
+            if service["is down"]:
+                await all_began.wait()
+                raise RuntimeError("down")
+
+        send.__name__ = letter
+        return send
+
+    all_began = asyncio.Barrier(3)
+    return [*map(declare, "abc")]
+
+
+@pytest.mark.parametrize("code", [gathered, grouped, mapped, as_one_agent])
+async def test_it_redoes_the_failed_tools(code):
+    service = collections.Counter(["is down"])
+    await retried_once(code, SHOPS["pydantic-ai"](*tools_of(service)), service.clear)
+    assert service == dict.fromkeys("abc", 1)
+
+
+@pytest.mark.parametrize("name", ["pydantic-ai", "openai-agents"])
+@pytest.mark.parametrize("code", [gathered, grouped, mapped])
+async def test_it_redoes_the_failed_requests(code, name, server):
+    server.failures = [(401, {})] * 3
+    await retried_once(code, SHOPS[name](), server.reset)
+    assert len(server.requests) == 3
+
+
+async def test_it_keeps_a_failure_that_the_model_has_read(server):
+    async def fail() -> None:
+        ledger.append("failed")
+        server.failures = [(401, {})]
+        raise RuntimeError("down")
+
+    ledger, ask = [], SHOPS["openai-agents"](fail)
+    await retried_once(lambda ask, _: ask("fail"), ask, server.reset)
+    assert ledger == ["failed"]
