@@ -20,7 +20,7 @@ from langgraph.types import Command, RetryPolicy, Send, interrupt
 
 import flotilla
 from flotilla import _encoding
-from shops import deployed, refusal_of, result_of
+from shops import deployed, reason_for_pause, refusal_of, result_of
 from test_langgraph import chat, confirm, output, result_of_node
 
 pytestmark = pytest.mark.flotilla
@@ -142,6 +142,46 @@ async def test_an_edit_in_place_reaches_the_graph_as_it_does_without_a_step():
     plain = await sequence(Order, note).compile().ainvoke({"cents": 1, "notes": ["new"]})
     builder = sequence(Order, flotilla.step(note))
     assert await result_of(lambda _: builder.compile().ainvoke({"cents": 1, "notes": ["new"]})) == plain
+
+
+@pytest.mark.parametrize("has_policy", [False, True])
+async def test_a_replay_has_the_edit_of_a_message_that_a_failed_attempt_has_made_too(has_policy):
+    @flotilla.step(retry=None if has_policy else flotilla.Retry(2, delay=0.01))
+    def cap(state):
+        (message := state["messages"][-1]).tool_calls[0]["args"]["cents"] = 100
+        if failures:
+            raise failures.pop()
+        return {"messages": [message]}
+
+    async def ask(_):
+        message = AIMessage("", tool_calls=[{"name": "refund", "args": {"cents": 5_000}, "id": "call"}])
+        return (await builder.compile().ainvoke({"messages": [message]}))["messages"][0].tool_calls[0]["args"]
+
+    failures = [ConnectionError("no")]
+    builder = sequence(MessagesState, cap, retry_policy=RetryPolicy(**QUICK) if has_policy else None)
+    assert await result_of(ask) == {"cents": 100}
+
+
+@pytest.mark.parametrize("fails", [False, True])
+async def test_a_node_does_not_take_the_record_of_another_with_its_function(fails):
+    def notifier(channel):
+        async def send(state):
+            ledger.append(channel)
+            if fails:
+                raise ConnectionError("no")
+
+        return flotilla.step(send)
+
+    async def body(settings, wait):
+        name = settings["channel"]
+        with contextlib.suppress(ConnectionError):
+            await StateGraph(dict).add_node(name, nodes[name]).add_edge(START, name).compile().ainvoke({})
+        await wait()
+
+    ledger, nodes = [], {each: notifier(each) for each in ("email", "sms")}
+    async with deployed({"channel": "email"}, {"channel": "sms"}, body) as run:
+        assert "recorded for node 'email'" in await reason_for_pause(run)
+    assert ledger == ["email"]
 
 
 def scribble(state):

@@ -63,6 +63,12 @@ class Describer:
         bound._bind(instance)
         return bound
 
+    def at(self, place: str) -> "Describer":
+        """Returns the describer of this function's calls from one place, such as the node of a graph."""
+        own = object.__new__(Describer)
+        vars(own).update(vars(self), _name=f"{self._name}@{place}")
+        return own
+
     def describe(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
         """Returns the description of a call. This never fails."""
         if kwargs or self._args or self._kwargs:

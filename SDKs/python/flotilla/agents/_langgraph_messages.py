@@ -16,7 +16,7 @@ from pydantic import BaseModel
 
 from .._encoding import warn
 from .._execution import required
-from ._aliases import fill, parts_of
+from ._aliases import copied, fill, parts_of
 
 _REFERENCE = "flotilla.message"
 
@@ -63,7 +63,7 @@ def copied_messages(given: dict[str, Any]) -> dict[int, Any]:
     """Returns copies by the originals' identities, except of the messages that LangGraph has yet to give an ID."""
     copies = {id(each): copy.copy(each) for group in _groups(given).values() for each in group if each.id}
     for members in map(vars, copies.values()):
-        members |= {name: item.copy() for name, item in members.items() if type(item) in (dict, list)}
+        members |= {name: copied(item, {}) for name, item in members.items() if not isinstance(item, str | None)}
     return copies
 
 

@@ -5,7 +5,7 @@ import copy
 import functools
 import inspect
 import json
-from collections.abc import Awaitable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 from langgraph._internal._runnable import RunnableCallable
@@ -26,7 +26,7 @@ from ._langgraph_repeats import run_of, running_node
 from ._langgraph_results import dump, load
 from ._langgraph_states import GivenState, StateCopies, has_members
 
-#: A result from before the import of the adapter lacks this key.
+#: Has the node's name in a recorded result. One from before the import of the adapter lacks it.
 _KEY = "flotilla.node"
 
 
@@ -51,63 +51,10 @@ def _as_commands(result: object) -> Any:
     return result if has_command else _Update(update=result)
 
 
-def _recorded(name: str, result: object, copies: StateCopies) -> Any:
-    commands = _as_commands(result)
-    try:
-        edits = copies.check(name, commands)
-    except WrongState:
-        raise WrongState(f"step '{name}' has changed its input in place, and its result lacks that change") from None
-    commands, places = copies.with_references(commands)
-    recorded = _dump(name, commands.update if isinstance(commands, _Update) else commands)
-    return {_KEY: recorded | {key: item for key, item in {"edits": edits, "places": places}.items() if item}}
-
-
-def _restored(name: str, recorded: Any, state: GivenState) -> Any:
-    commands = _as_commands(recorded["update"] if "update" in recorded else load(recorded))
-    if places := recorded.get("places"):
-        commands = with_messages(name, commands, places, state.bases)
-    if edits := recorded.get("edits"):
-        state.merge(name, commands, edits, object(), (config := running_node.get()) and run_of(config))
-    return commands.update if isinstance(commands, _Update) else commands
-
-
-@contextlib.contextmanager
-def _carrying_errors(name: str) -> Iterator[None]:
-    try:
-        yield
-    except GraphBubbleUp:
-        raise WrongState(f"step '{name}' interrupts its graph; do that in a node that is no step") from None
-    except Exception as problem:
-        if isinstance(problem, FlotillaError) or _error_classes.is_registered(problem):
-            raise
-        raise CallFailed(problem, {}, "") from without_inputs(problem)
-
-
-def _for_graph(step: Step[..., Any], state: GivenState, is_disposable: bool) -> Step[..., Any]:
-    """Returns a copy whose attempts get copies of the `state`. It ignores the return annotation, a whole state."""
-
-    async def finish(result: Awaitable[Any], copies: StateCopies) -> Any:
-        with _carrying_errors(step.name):
-            value = await result
-        return _recorded(step.name, value, copies)
-
-    def start(*args: Any, **kwargs: Any) -> Any:
-        own = (copies := StateCopies(state)).copies
-        own = {name: copy.copy(each) if is_disposable and has_members(each) else each for name, each in own.items()}
-        with _carrying_errors(step.name):
-            result = step.function(
-                *(own.get(str(place), each) for place, each in enumerate(args)),
-                **{name: own.get(name, each) for name, each in kwargs.items()},
-            )
-        return finish(result, copies) if inspect.isawaitable(result) else _recorded(step.name, result, copies)
-
-    async def on_loop(*args: Any, **kwargs: Any) -> Any:
-        return await start(*args, **kwargs)
-
-    node = step.options(retry=step._retry and seeing_originals(step._retry))
-    node.function = functools.wraps(step.function)(on_loop if step._is_async else start)
-    node._result = Annotation(_recorded, "return")
-    return node
+def _place_of(node: RunnableCallable) -> str:
+    """Names a node, or a router, by the nodes around it. Several may share a function and differ in its object."""
+    path = str((running_node.get() or {}).get("metadata", {}).get("langgraph_checkpoint_ns", "")).split("|")
+    return "/".join(dict.fromkeys([*(each.partition(":")[0] for each in path if ":" in each), str(node.name)]))
 
 
 def _is_disposable(node: RunnableCallable, input: object) -> bool:
@@ -118,22 +65,106 @@ def _is_disposable(node: RunnableCallable, input: object) -> bool:
     return not node.explode_args
 
 
-async def _run_node(bound: functools.partial[Any], node: RunnableCallable, /, *args: Any, **kwargs: Any) -> Any:
-    step: Any = bound.func
+class _NodeCall:
+    """One call of a step by its graph."""
+
+    def __init__(self, step: Step[..., Any], node: RunnableCallable, given: dict[str, Any]) -> None:
+        self._step, self._place, self._state = step, _place_of(node), GivenState(given).take()
+        self._is_disposable = _is_disposable(node, next(iter(given.values()), None))
+
+    async def run(self, /, *args: Any, **kwargs: Any) -> Any:
+        try:
+            recorded = await self._recording_step()(*args, **kwargs)
+        except (StepFailed, CallFailed) as failure:
+            if not isinstance(cause := failure.cause if isinstance(failure, StepFailed) else failure, CallFailed):
+                raise
+            self._check_place(cause.response)
+            # A step's `TypeError` is no bug of workflow code.
+            _failures.mark_reported(problem := restore(cause.raised))
+            raise problem from failure
+        if isinstance(recorded, dict) and _KEY in recorded:
+            self._check_place(recorded[_KEY])
+            return self._restored(recorded)
+        what = f"the result of step '{self._step.name}'"
+        return await required("a node").decode(self._step._result.decode, encode(recorded), what)
+
+    def _check_place(self, recorded: str) -> None:
+        if recorded != self._place:
+            required("a node").doubt(
+                f"node '{self._place}' would get an outcome of step '{self._step.name}' that was recorded for node "
+                f"'{recorded}', which is right only if that node was renamed"
+            )
+
+    def _recording_step(self) -> Step[..., Any]:
+        """Returns a copy that ignores the return annotation, which usually names the whole state."""
+
+        def on_thread(*args: Any, **kwargs: Any) -> Any:
+            return self._attempt(args, kwargs)
+
+        async def on_loop(*args: Any, **kwargs: Any) -> Any:
+            return await self._attempt(args, kwargs)
+
+        step = self._step
+        own = step.options(retry=step._retry and seeing_originals(step._retry))
+        own.function = functools.wraps(step.function)(on_loop if step._is_async else on_thread)
+        own._result, own._describer = Annotation(on_thread, None), step._describer.at(self._place)
+        return own
+
+    def _attempt(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        """Calls the function with copies of the state."""
+
+        async def finish() -> Any:
+            with self._carrying_errors():
+                value = await result
+            return self._recorded(value, copies)
+
+        copies = StateCopies(self._state)
+        own = {
+            name: copy.copy(each) if self._is_disposable and has_members(each) else each
+            for name, each in copies.copies.items()
+        }
+        with self._carrying_errors():
+            result = self._step.function(
+                *(own.get(str(place), each) for place, each in enumerate(args)),
+                **{name: own.get(name, each) for name, each in kwargs.items()},
+            )
+        return finish() if inspect.isawaitable(result) else self._recorded(result, copies)
+
+    @contextlib.contextmanager
+    def _carrying_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except GraphBubbleUp:
+            problem = f"step '{self._step.name}' interrupts its graph; do that in a node that is no step"
+            raise WrongState(problem) from None
+        except Exception as error:
+            if isinstance(error, FlotillaError) or _error_classes.is_registered(error):
+                raise
+            raise CallFailed(error, {}, self._place) from without_inputs(error)
+
+    def _recorded(self, result: object, copies: StateCopies) -> Any:
+        name, commands = self._step.name, _as_commands(result)
+        try:
+            edits = copies.check(name, commands)
+        except WrongState:
+            raise WrongState(f"step '{name}' has changed its input in place, and its result lacks that") from None
+        commands, places = copies.with_references(commands)
+        recorded = {_KEY: self._place} | _dump(name, commands.update if isinstance(commands, _Update) else commands)
+        return recorded | {key: item for key, item in {"edits": edits, "places": places}.items() if item}
+
+    def _restored(self, recorded: dict[str, Any]) -> Any:
+        name, commands = self._step.name, _as_commands(recorded["update"] if "update" in recorded else load(recorded))
+        if places := recorded.get("places"):
+            commands = with_messages(name, commands, places, self._state.bases)
+        if edits := recorded.get("edits"):
+            self._state.merge(name, commands, edits, object(), (config := running_node.get()) and run_of(config))
+        return commands.update if isinstance(commands, _Update) else commands
+
+
+async def _run_node(bound: Any, node: RunnableCallable, /, *args: Any, **kwargs: Any) -> Any:
     given = {str(place): each for place, each in enumerate(args, len(bound.args))}
-    state = GivenState(given | {name: each for name, each in kwargs.items() if name not in node.func_accepts}).take()
-    own = _for_graph(step, state, _is_disposable(node, args and args[0]))
-    try:
-        recorded = await own(*bound.args, *args, **bound.keywords | kwargs)
-    except (StepFailed, CallFailed) as failure:
-        if not isinstance(cause := failure.cause if isinstance(failure, StepFailed) else failure, CallFailed):
-            raise
-        # A step's `TypeError` is no bug of workflow code.
-        _failures.mark_reported(problem := restore(cause.raised))
-        raise problem from failure
-    if isinstance(recorded, dict) and _KEY in recorded:
-        return _restored(step.name, recorded[_KEY], state)
-    return await required("a node").decode(step._result.decode, encode(recorded), f"the result of step '{step.name}'")
+    given |= {name: each for name, each in kwargs.items() if name not in node.func_accepts}
+    return await _NodeCall(bound.func, node, given).run(*bound.args, *args, **bound.keywords | kwargs)
 
 
 _invoke = RunnableCallable.ainvoke
