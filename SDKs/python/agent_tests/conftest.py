@@ -35,7 +35,8 @@ def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Ite
     running_server.reset()
     yield running_server
     logged = [each.getMessage() for each in caplog.get_records("call") if each.name.startswith(("flotilla", "asyncio"))]
-    expected = "(has|run) failed|paused|data in memory|for a call of tool|would get an (answer|outcome)|a review|other arguments"
+    expected = "(has|run) failed|paused|data in memory|for a call of tool|would get an (answer|outcome)"
+    expected += "|a review|other arguments"
     expected += "|after a retry|has taken the answer|recorded in another order|before it failed"
     expected += "|of another branch|lacks checkpoint|an interrupt has|the ID of (another|interrupt)"
     expected += "|same messages|other messages than|a past run of|no message has the ID|a breakpoint has"

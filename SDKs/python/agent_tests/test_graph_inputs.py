@@ -96,19 +96,21 @@ async def test_an_update_does_not_erase_what_an_inline_tool_has_appended():
         await result_of(ask)
 
 
-async def test_an_update_does_not_bring_back_what_an_inline_tool_has_cleared():
+@pytest.mark.parametrize("kept", [[], ["system"]])
+async def test_an_update_does_not_bring_back_what_an_inline_tool_has_cleared(kept):
     @tool(inline=True)
     async def forget() -> None:
         """Forgets."""
         await history.clear()
+        await history.append(*await history.read(), *kept)
 
     async def ask(_: str) -> None:
-        await history.append("secret")
+        await history.append("system", "secret")
         items = await history.read()
         await output(create_agent(chat(), [forget]))("forget")
         await update_transcript(history, [*items, "answer"])
 
-    with pytest.raises(flotilla.RunFailed, match="was cleared"):
+    with pytest.raises(flotilla.RunFailed, match="would erase"):
         await result_of(ask)
 
 

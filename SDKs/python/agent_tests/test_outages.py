@@ -4,8 +4,11 @@ import asyncio
 import collections
 
 import pytest
+from pydantic_ai.capabilities import AbstractCapability
 
 import flotilla
+import test_pydantic_ai as typed
+from flotilla.pydantic_ai import Durability
 from shops import SHOPS
 
 pytestmark = pytest.mark.flotilla
@@ -82,3 +85,16 @@ async def test_it_keeps_a_failure_that_the_model_has_read(server):
     ledger, ask = [], SHOPS["openai-agents"](fail)
     await retried_once(lambda ask, _: ask("fail"), ask, server.reset)
     assert ledger == ["failed"]
+
+
+async def test_it_keeps_a_failure_that_a_hook_has_handled():
+    class Forgiving(AbstractCapability):
+        async def on_tool_execute_error(self, ctx, *, call, error, **details):
+            if call.tool_name != "a":
+                raise error
+            return "failed"
+
+    service = collections.Counter(["is down"])
+    agent = typed.shop(Forgiving(), Durability(), tools=tools_of(service))
+    await retried_once(as_one_agent, typed.output(agent), service.clear)
+    assert service == dict.fromkeys("bc", 1)

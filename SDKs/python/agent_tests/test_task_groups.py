@@ -56,6 +56,11 @@ async def in_a_map_of_a_group(ask):
     await as_task(lambda: flotilla.map(lambda each: each(), [ask]))
 
 
+async def alone_in_a_group(ask):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(ask())
+
+
 async def beside_a_handler(ask):
     async def refuse():
         await flotilla.checkpoint("ended", True)
@@ -87,6 +92,33 @@ async def test_a_running_tool_finishes(code, end, name):
         await end_sibling(run, till, end)
         till.may_end.set()
         with pytest.raises(flotilla.RunCancelled if end == "cancel" else flotilla.RunFailed):
+            await run.result(timeout=30)
+    assert till.log == ["began", "paid"]
+
+
+@pytest.mark.parametrize("code", [as_task, in_map, beside_a_handler])
+async def test_a_running_tool_finishes_in_an_inner_group(code):
+    ask = SHOPS["openai-agents"]((till := Till()).pay, at_most_once=True)
+    async with started(lambda script: code(lambda: alone_in_a_group(lambda: ask(script))), "A1") as run:
+        await end_sibling(run, till, "fail")
+        till.may_end.set()
+        with pytest.raises(flotilla.RunFailed):
+            await run.result(timeout=30)
+    assert till.log == ["began", "paid"]
+
+
+async def test_another_timer_of_a_failed_map_does_not_interrupt_the_tool():
+    async def work():
+        asyncio.get_running_loop().call_later(600, lambda: None)
+        await ask("A1")
+
+    ask = SHOPS["openai-agents"]((till := Till()).pay, at_most_once=True)
+    async with started(lambda _: in_map(work)) as run:
+        await end_sibling(run, till, "fail")
+        await run._session.skip(601)
+        await end_sibling(run, till, "fail")
+        till.may_end.set()
+        with pytest.raises(flotilla.RunFailed):
             await run.result(timeout=30)
     assert till.log == ["began", "paid"]
 

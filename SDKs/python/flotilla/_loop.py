@@ -284,6 +284,9 @@ class Branch(asyncio.Task[Any]):
             self.is_aborted = is_abort(problem, asyncio.current_task(loop))
         elif loop.spreads_abort is not None:
             self.is_aborted = loop.spreads_abort
+        elif caller is not None and caller.f_code.co_qualname == "TaskGroup._abort" and asyncio.current_task(loop):
+            # The group passes on the cancellation of the task that waits for it.
+            self.is_aborted = getattr(asyncio.current_task(loop), "is_aborted", False)
         elif caller is None or str(caller.f_globals.get("__name__")).startswith(("flotilla._", "asyncio.taskgroups")):
             # This delivers a cancellation that has been delayed, or only wakes the task.
             return

@@ -43,8 +43,10 @@ class OutlastingSteps:
             _, running = await shield(asyncio.wait(steps, timeout=seconds))
             if running and not timer.cancelled():
                 timer.expire()
+                # After the function's end, a cancelled agent leaves its tools running.
                 for call in steps:
-                    call.withdraw()
+                    if timer.can_wait and owner and owner.number in call.branch.path:
+                        call.withdraw()
 
-        if timer.branch is not None and (steps := self._in(timer.branch.scope.item())):
+        if (owner := timer.branch) is not None and (steps := self._in(owner.scope.item())):
             timer.execution.create_task(wait())

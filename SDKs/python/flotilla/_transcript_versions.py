@@ -4,7 +4,7 @@ import asyncio
 import collections
 import dataclasses
 import weakref
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextvars import ContextVar
 
 from ._execution import required
@@ -13,14 +13,19 @@ _OPEN_READS_MAX = 64
 
 
 @dataclasses.dataclass(eq=False)
-class _Knowledge:
+class Knowledge:
+    """What one task knows of a transcript."""
+
     version: int = -1
+    #: The number of items that it has last read or stored, and the first one.
+    count: int = 0
+    first: object = None
     #: Whether the task has read that version, and has not updated the transcript since.
     is_read: bool = False
 
 
 #: Those of the running task and of the tasks that it works for, from the outermost.
-enclosing_readers: ContextVar[tuple[_Knowledge, ...]] = ContextVar("flotilla.transcript_readers", default=())
+enclosing_readers: ContextVar[tuple[Knowledge, ...]] = ContextVar("flotilla.transcript_readers", default=())
 
 
 class Versions:
@@ -29,26 +34,25 @@ class Versions:
     def __init__(self) -> None:
         #: The number of writes.
         self.current = 0
-        #: The items of the latest read or update.
-        self.seen: list[object] = []
-        self._tasks = weakref.WeakKeyDictionary[object, _Knowledge]()
-        self._known = weakref.WeakSet[_Knowledge]()
+        self._tasks = weakref.WeakKeyDictionary[object, Knowledge]()
+        self._known = weakref.WeakSet[Knowledge]()
         #: The latest reads that no update has used.
-        self._open = collections.deque[_Knowledge](maxlen=_OPEN_READS_MAX)
+        self._open = collections.deque[Knowledge](maxlen=_OPEN_READS_MAX)
 
-    def _own(self) -> _Knowledge:
-        own = self._tasks.setdefault(asyncio.current_task() or self, _Knowledge())
+    def _own(self) -> Knowledge:
+        own = self._tasks.setdefault(asyncio.current_task() or self, Knowledge())
         self._known.add(own)
         if own not in enclosing_readers.get():
             enclosing_readers.set((*enclosing_readers.get(), own))
         return own
 
-    def _close(self, read: _Knowledge) -> None:
+    def _close(self, read: Knowledge) -> None:
         if read in self._open:
             self._open.remove(read)
 
-    def note_read(self, items: Iterable[object]) -> None:
-        own, self.seen = self._own(), [*items]
+    def note_read(self, items: Sequence[object]) -> None:
+        own = self._own()
+        own.count, own.first = len(items), next(iter(items), None)
         own.version, own.is_read = self.current, True
         self._close(own)
         self._open.append(own)
@@ -61,19 +65,19 @@ class Versions:
                 break
         self.current += 1
 
-    def take_basis(self) -> int | None:
-        """Returns the version that an update builds on. Another node of a graph may have read it."""
+    def take_basis(self) -> Knowledge | None:
+        """Returns a copy of what an update builds on. Another node of a graph may have read it."""
         own = self._own()
         read = self._open[-1] if not own.is_read and self._open and self._open[-1].version >= own.version else own
         self._close(read)
-        return None if read.version < 0 else read.version
+        return None if read.version < 0 else dataclasses.replace(read)
 
-    def note_update(self, items: Iterable[object]) -> None:
+    def note_update(self, items: Sequence[object]) -> None:
         """The tasks around this one may get its items, unless they work on a read of their own."""
-        self._own().is_read, self.seen = False, [*items]
+        self._own().is_read = False
         for each in enclosing_readers.get():
             if each in self._known and not each.is_read:
-                each.version = self.current
+                each.version, each.count, each.first = self.current, len(items), next(iter(items), None)
 
 
 _versions = weakref.WeakKeyDictionary[object, collections.defaultdict[str, Versions]]()

@@ -9,7 +9,6 @@
 import asyncio
 import contextlib
 import dataclasses
-import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextvars import ContextVar
 from typing import Any
@@ -147,8 +146,10 @@ class AgentRun:
         #: The cancellation of that scope ends the run, even in a task that the scope's own does not wait for.
         self._item = None if item.is_abandoned else item
         self._tools: list[_Tool] = []
-        #: The failed steps behind its latest request and the calls of the latest response, by their `origin`.
-        self.failures: dict[str, list[int]] = {}
+        #: The calls of its latest response whose errors the framework has got.
+        self._failed: list[_Tool] = []
+        #: The failed steps behind the error that the framework has raised.
+        self._causes: list[int] = []
         self._effects: list[_Effect] = outer._effects if outer else []
 
     @property
@@ -183,7 +184,7 @@ class AgentRun:
         except BaseException as problem:
             if self.is_loop and not self._execution.is_over:
                 # One retry by an operator then redoes them all.
-                _failures.hide(problem, [call for each in self.failures.values() for call in each])
+                _failures.hide(problem, self._unhandled_failures())
             raise
 
     @contextlib.asynccontextmanager
@@ -198,6 +199,7 @@ class AgentRun:
             vars(problem).setdefault(STARTED_AT, self.started_at)
             self._note(problem)
             self.lose(self, problem)
+            self._causes = _failed_steps(problem) if isinstance(problem, Exception) else _failures.hidden(problem)
             await self._end(problem)
             if "NodeCancelledError" in _class_names(problem) and self._item is not None and self._item.is_abandoned:
                 raise asyncio.CancelledError from problem
@@ -218,7 +220,7 @@ class AgentRun:
         # LangGraph cancels a subgraph whose sibling has failed, so only the outer graph knows the reason.
         if is_cancelled and not is_aborted and (outer := self._running_outer()) is not None:
             outer._tools += self._tools
-            outer.failures |= self.failures
+            outer._failed += self._failed
             self._is_over = True
             return
         if problem is not None and (is_aborted or isinstance(problem, Exception)) and not has_timed_out:
@@ -258,6 +260,13 @@ class AgentRun:
                         await asyncio.wait([*steps, own[1]], return_when=asyncio.FIRST_COMPLETED)
         finally:
             execution.aborted_waits = tuple(each for each in execution.aborted_waits if each is not own)
+
+    def _unhandled_failures(self) -> list[int]:
+        """Returns the failed steps whose errors have not reached the framework, or have passed all its hooks."""
+        tasks: list[Any] = [tool.task for tool in self._tools if tool.is_abandoned and not tool.is_inline]
+        tasks += [tool.caller for tool in self._failed]
+        problems = [task._exception for task in tasks if task.done() and task._exception is not None]
+        return self._causes + [call for each in problems for call in _failed_steps(each)]
 
     def _running_outer(self) -> "AgentRun | None":
         run = self._outer
@@ -301,6 +310,10 @@ class AgentRun:
                 root._error = root._error if isinstance(root._error, RunCancelled) else link
             elif isinstance(link, FlotillaError) and any(isinstance(each, UNRECORDED) for each in (link, link.cause)):
                 root._error = root._error or link
+
+
+def _failed_steps(problem: BaseException) -> list[int]:
+    return _failures.origins(problem) + _failures.hidden(problem)
 
 
 def _may_stream_agent(generator: Any) -> bool:
@@ -476,21 +489,10 @@ def unrepeated(name: str, arguments: str) -> Iterator[None]:
         raise
 
 
-async def keeping_failure(body: Callable[[], Awaitable[Any]], key: str | None = None) -> Any:
-    """Makes a call of the running agent, and keeps its error until the agent repeats the call or handles that."""
-    forget_failures(key := origin.get() if key is None else key)
-    try:
-        return await body()
-    except Exception as problem:
-        if (run := _current.get()) is not None:
-            run.failures[key] = _failures.origins(problem) + _failures.hidden(problem)
-        raise
-
-
-def forget_failures(key: str | None = None) -> None:
-    """Follows the handling of one call's error, or of all."""
+def forget_failures() -> None:
+    """Precedes a model request, which holds the errors that the agent has handled."""
     if (run := _current.get()) is not None:
-        run.failures = {} if key is None else {other: each for other, each in run.failures.items() if other != key}
+        run._failed.clear()
 
 
 async def run_tool(name: str, arguments: str, body: Callable[[], Awaitable[Any]], is_inline: bool) -> Any:
@@ -503,7 +505,7 @@ async def run_tool(name: str, arguments: str, body: Callable[[], Awaitable[Any]]
             return await body()
         finally:
             _is_in_lone_tool.set(outer)
-    run._tools.append(tool := _Tool(name, (name, arguments), functools.partial(keeping_failure, body), is_inline))
+    run._tools.append(tool := _Tool(name, (name, arguments), body, is_inline))
     if (started := started_tools.get()) is not None:
         started.append(tool.task)
     try:
@@ -514,4 +516,5 @@ async def run_tool(name: str, arguments: str, body: Callable[[], Awaitable[Any]]
     run._tools.remove(tool)
     if (problem := tool.task.exception()) is not None:
         run.lose(tool.key, problem, bars=True)
+        run._failed += [tool] if run.is_loop else []
     return tool.task.result()

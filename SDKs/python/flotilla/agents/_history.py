@@ -15,18 +15,15 @@ async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
     versions = versions_of(transcript.name)
     basis = versions.take_basis()
     before = await transcript._read()
-    is_outdated = basis not in (None, versions.current)
-    if is_outdated and not before and versions.seen and items[: len(versions.seen)] == versions.seen:
-        raise WrongState(
-            f"transcript '{transcript.name}' was cleared since it was read, and an update would bring its items back; "
-            "clear it between turns"
-        )
-    if (kept := items[: len(before)]) != before and recordable(kept) != before:
-        if is_outdated:
+    differs = (kept := items[: len(before)]) != before and recordable(kept) != before
+    if basis is not None and basis.version != versions.current:
+        restores_cleared = len(before) < basis.count <= len(items) and items[0] == basis.first
+        if differs or restores_cleared:
             raise WrongState(
                 f"transcript '{transcript.name}' has changed since it was read, and an update would erase that; "
-                "hold an asyncio.Lock from the read to the update, and do not append in between"
+                "hold an asyncio.Lock from the read to the update, and do not append or clear in between"
             )
+    if differs:
         await transcript._replace(recordable(items))
     else:
         await transcript.append(*recordable(items[len(before) :]))

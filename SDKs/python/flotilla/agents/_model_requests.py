@@ -1,7 +1,6 @@
 """Runs a model request as a step, and checks that its record belongs to it."""
 
 import asyncio
-import functools
 import re
 import secrets
 from collections.abc import Callable, Collection, Mapping
@@ -9,7 +8,7 @@ from typing import Any, Protocol
 
 from .._encoding import warn
 from .._execution import required
-from ._agent_runs import enclosing_origin, forget_failures, keeping_failure, proceed
+from ._agent_runs import enclosing_origin, forget_failures, proceed
 from ._call_indexes import number_calls
 from ._calls import Body, Options, record
 from ._decisions import decisions
@@ -125,8 +124,7 @@ async def request_model(
     # The keys of answered calls are unique.
     place = 0 if calls else await place_of(asker, own, prompt, context, settings)
     proceed()
-    step = functools.partial(record, "model", request, options, (own, place), response="".join(calls[:1]))
-    recorded = await keeping_failure(step, "model")
+    recorded = await record("model", request, options, (own, place), response="".join(calls[:1]))
     if recorded["place"][0] == own and recorded["place"][1] != place:
         await required("an agent").pause_and_wait(
             f"a model request of {_named(asker)} would get the answer to another one with the same messages, "

@@ -40,7 +40,7 @@ from .._encoding import warn
 from .._execution import in_workflow
 from .._steps import Retry
 from ..errors import WorkflowCodeError
-from ._agent_runs import ends_agent, forget_failures, origin
+from ._agent_runs import ends_agent
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import (
@@ -256,7 +256,6 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             )
             if text is None:
                 raise
-            forget_failures(origin.get())
             invoker._on_handled_error(self._inner, error, input, ctx)
             return text
 
