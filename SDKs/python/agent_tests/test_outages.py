@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import threading
 
 import pytest
 from pydantic_ai.capabilities import AbstractCapability
@@ -71,7 +72,12 @@ async def test_it_redoes_the_failed_tools(code):
 @pytest.mark.parametrize("name", ["pydantic-ai", "openai-agents"])
 @pytest.mark.parametrize("code", [gathered, grouped, mapped])
 async def test_it_redoes_the_failed_requests(code, name, server):
-    server.failures = [(401, {})] * 3
+    class Together(list):
+        def pop(self, index):
+            all_asked.wait(20)
+            return super().pop(index)
+
+    all_asked, server.failures = threading.Barrier(3), Together([(401, {})] * 3)
     await retried_once(code, SHOPS[name](), server.reset)
     assert len(server.requests) == 3
 
