@@ -72,6 +72,8 @@ class Execution(WorkflowLoop):
     outlasts_function: Callable[[object], bool] | None = None
     #: The steps of those tools.
     outlasting_steps: "OutlastingSteps | None" = None
+    #: Whether one retry by an operator may redo several failures.
+    redoes_siblings = True
     #: Gets each at-most-once step and a function that calls it, because a graph may run its node again.
     guard_step: Callable[[Any, Callable[[], Awaitable[Any]]], Coroutine[Any, Any, Any]] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
@@ -674,7 +676,7 @@ class Execution(WorkflowLoop):
         while pending:
             calls.add(call := pending.pop())
             pending += [each for unseen in self._siblings.pop(call, ()) for each in unseen]
-        return options(siblings=",".join(map(str, sorted(calls)))) if len(calls) > 1 else b""
+        return options(siblings=",".join(map(str, sorted(calls)))) if len(calls) > 1 and self.redoes_siblings else b""
 
     def branch_ended(self, branch: Branch) -> None:
         super().branch_ended(branch)

@@ -23,6 +23,8 @@ class Turn:
     async def note_failure(self, changes: Changes) -> None:
         """Follows the failure of the call's step, before the turn ends."""
         if self._lock.has_waiters():
+            # `give_way` finds one call for each retry.
+            required("a tool").redoes_siblings = False
             await decisions().fixed(_key(required("a tool").time()), [self._call, changes.applied], 0)
 
     async def give_way(self) -> bool:
