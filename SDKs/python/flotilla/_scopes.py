@@ -234,6 +234,8 @@ async def map(
     call = execution.call(frames.MAP, name, settings, payload)
     execution.last_number += len(listed)
     branches: dict[int, Branch] = {}
+    # A task that referred to `branches` would form a cycle.
+    scopes: list[Scope] = []
     has_heard = call.branch.has_heard
     problems: list[Exception] = []
     wrappers: list[Exception] = []
@@ -252,9 +254,8 @@ async def map(
             if len(problems) == _tolerance(len(listed), tolerates, until) + 1 and unfinished > 1 and concurrency != 1:
                 for each in problems:
                     execution.pause_if_refused(each)
-                for branch in branches.values():
-                    if branch.item is not None:
-                        branch.item.has_failed_sibling = True
+                for scope in scopes:
+                    scope.has_failed_sibling = True
             raise
         finally:
             unfinished -= 1
@@ -262,6 +263,7 @@ async def map(
     def enter(number: int) -> None:
         index = number - call.number - 1
         branches[index] = execution.start_scope(number, call, run(listed[index]), context.copy(), has_heard)
+        scopes.append(branches[index].scope)
 
     call.enter = enter
     try:
