@@ -1,5 +1,6 @@
 """Steps as the nodes of a graph, and inside those."""
 
+import asyncio
 import contextlib
 import functools
 import operator
@@ -301,6 +302,24 @@ async def test_a_retry_of_a_node_does_not_repeat_an_at_most_once_step(charge, is
     with pytest.raises(flotilla.RunFailed, match="at-most-once"):
         await final_state(sequence(Order, node, retry_policy=RetryPolicy(**QUICK)), {"cents": 1})
     assert len(charge.ledger) == 1
+
+
+async def test_a_retry_of_a_node_does_not_repeat_an_at_most_once_step_that_has_timed_out():
+    @flotilla.step(at_most_once=True, retry=flotilla.Retry(1, attempt_timeout=0.3))
+    async def charge(state):
+        ledger.append("began")
+        await asyncio.Event().wait()
+
+    @flotilla.workflow
+    async def shop():
+        policy = RetryPolicy(**QUICK, retry_on=Exception)
+        await sequence(Order, charge, retry_policy=policy).compile().ainvoke({"cents": 1})
+
+    ledger = []
+    async with flotilla.Node([shop], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+            await (await node.start(shop)).result(timeout=30)
+    assert ledger == ["began"]
 
 
 async def test_a_retry_of_a_node_may_call_an_at_most_once_step_with_another_key(charge):

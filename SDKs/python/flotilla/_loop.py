@@ -702,7 +702,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         self._generators.append(generator)
 
     def _check_unadapted(self, graph: object) -> None:
-        """Version 0.2.0 has run simple graphs without an adapter."""
+        """A simple graph only gets a warning, because a program for version 0.2.0 may run one."""
         problem = f"a graph may repeat work in a replay or a retry; {_LANGGRAPH_REMEDY}"
         if _agent_frameworks.may_repeat_work(graph):
             self.pause(problem)

@@ -38,6 +38,7 @@ from .agents._events import without_iterators
 from .agents._langgraph_caches import DeferredCache, with_deferred_cache
 from .agents._langgraph_hooks import graph_names
 from .agents._langgraph_nodes import once
+from .agents._langgraph_repeats import node_names
 from .agents._langgraph_sends import Branches
 from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_answers, prepared
 from .agents._langgraph_tools import detach, durable_tool, extended
@@ -89,9 +90,7 @@ def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
 
 def _asker(config: Any) -> str:
     """Names the running node by its graphs and the nodes around it. That of each `create_agent` is called `model`."""
-    path = str(config["metadata"].get("langgraph_checkpoint_ns", "")).split("|")
-    nodes = [each.partition(":")[0] for each in path if ":" in each]
-    return "/".join(dict.fromkeys([*graph_names.get(), *nodes]))
+    return "/".join(dict.fromkeys([*graph_names.get(), *node_names(config)]))
 
 
 def _schemas(tools: Any) -> dict[str, object]:

@@ -389,11 +389,11 @@ async def call_tool(
     # The tool's own task has no owner.
     agent, execution = owner(), required("a tool")
 
-    async def announced(await_turn: Body | None = None) -> Any:
+    async def announced(await_earlier: Body | None = None) -> Any:
         if show:
             await events.emit(call)
-        if await_turn is not None:
-            await await_turn()
+        if await_earlier is not None:
+            await await_earlier()
         if is_blocking and not options.inline and (attempt := _attempts.current.get()) is not None:
             # A cancellation then waits for the result, although a framework runs the thread.
             attempt.is_blocking = True
@@ -408,17 +408,17 @@ async def call_tool(
                 await events.emit(ToolResult(call.call_id, call.name, text, shown[1]))
         return result
 
-    async def attempt(repeats: Repeats, await_turn: Body) -> Any:
+    async def attempt(repeats: Repeats, await_earlier: Body) -> Any:
         _check_arguments(call.name)
         repeats.inherit_key()
         may_write = context is not None and access.get() not in (None, "reads")
         if is_blocking:
             # Later tools must not wait for a free thread.
-            await await_turn()
+            await await_earlier()
         async with thread_slot() if is_blocking else contextlib.nullcontext():
             with watching_threads(call.name) if may_write else contextlib.nullcontext():
                 try:
-                    return await announced(await_turn)
+                    return await announced(await_earlier)
                 except asyncio.CancelledError:
                     if options.at_most_once and not execution.is_over:
                         warn(f"at-most-once tool '{call.name}' was interrupted, and may have done a part of its work")
@@ -430,8 +430,8 @@ async def call_tool(
             with noting(), repeats.noting_failure():
                 await repeats.find_key()
                 name, overlaps = f"tool:{call.name}", not takes_turns(context)
-                with in_line(agent) as await_turn:
-                    tool = functools.partial(attempt, repeats, await_turn)
+                with in_line(agent) as await_earlier:
+                    tool = functools.partial(attempt, repeats, await_earlier)
                     return await _record(name, tool, options, identity, changes, origin.get(), usage, direct, overlaps)
         except Exception:
             if turn is not None and not required("a tool").is_over:

@@ -28,6 +28,12 @@ def node_of(config: Any) -> Any:
     return config if run_of(config) else running_node.get() or config
 
 
+def node_names(config: Any) -> list[str]:
+    """Returns that of a config's node and those of the nodes around it, from the outermost."""
+    path = str(config.get("metadata", {}).get("langgraph_checkpoint_ns", "")).split("|")
+    return [each.partition(":")[0] for each in path if ":" in each]
+
+
 def failed_tasks() -> set[str]:
     """Returns the IDs of the nodes' tasks whose latest run has raised an error."""
     return local("failed tasks", set)

@@ -169,7 +169,7 @@ class StateCopies:
                     is_named = path.partition(".")[2] in ("", name)
                     if is_named and changed[path] == data and type(update[name]) is type(own):
                         carried.add(path)
-                        # Calls that take turns need no shared update, and a copy must not get later edits.
+                        # Calls that run one at a time need no shared update, and a copy must not get later edits.
                         is_apart = update[name] is not own and edits_state.get()
                         yield [path, place, name, moves(path), *[None] * is_apart]
                         break

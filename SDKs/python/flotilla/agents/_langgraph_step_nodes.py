@@ -22,7 +22,7 @@ from ._calls import seeing_originals
 from ._errors import CallFailed, restore, without_inputs
 from ._events import has_large_number
 from ._langgraph_messages import with_messages
-from ._langgraph_repeats import run_of, running_node
+from ._langgraph_repeats import node_names, run_of, running_node
 from ._langgraph_results import dump, load
 from ._langgraph_states import GivenState, StateCopies, has_members
 
@@ -53,8 +53,7 @@ def _as_commands(result: object) -> Any:
 
 def _place_of(node: RunnableCallable) -> str:
     """Names a node, or a router, by the nodes around it. Several may share a function and differ in its object."""
-    path = str((running_node.get() or {}).get("metadata", {}).get("langgraph_checkpoint_ns", "")).split("|")
-    return "/".join(dict.fromkeys([*(each.partition(":")[0] for each in path if ":" in each), str(node.name)]))
+    return "/".join(dict.fromkeys([*node_names(running_node.get() or {}), str(node.name)]))
 
 
 def _is_disposable(node: RunnableCallable, input: object) -> bool:

@@ -23,13 +23,13 @@ def in_line(agent: object) -> Iterator[Callable[[], Awaitable[None]]]:
         if not own.done():
             own.set_result(None)
 
-    async def await_turn() -> None:
+    async def await_earlier() -> None:
         if earlier is not None and not own.done() and not earlier.done():
             await asyncio.wait([asyncio.wrap_future(earlier)], timeout=seconds)
         release()
 
     try:
-        yield await_turn
+        yield await_earlier
     finally:
         release()
         if agent in latest and latest[agent][0] is own and (earlier is None or earlier.done()):
