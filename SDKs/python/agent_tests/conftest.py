@@ -40,7 +40,7 @@ def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Ite
     expected += "|after a retry|has taken the answer|recorded in another order|before it failed"
     expected += "|of another branch|lacks checkpoint|an interrupt has|the ID of (another|interrupt)"
     expected += "|same messages|other messages than|a past run of|no message has the ID|a breakpoint has"
-    expected += "|at-most-once tool .* was interrupted|gets the earlier error|lone surrogate"
+    expected += "|at-most-once tool .* was interrupted|gets the earlier error|lone surrogate|refers to a message"
     assert [line for line in logged if not re.search(expected, line)] == []
 
 

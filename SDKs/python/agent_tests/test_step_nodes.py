@@ -2,27 +2,27 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import functools
 import operator
-import sys
 from typing import Annotated, Literal, TypedDict
 
 import pydantic
 import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import dynamic_prompt
-from langchain_core.messages import AIMessage, RemoveMessage, SystemMessage
+from langchain_core.messages import AIMessage, AnyMessage, RemoveMessage, SystemMessage
+from langchain_openai import ChatOpenAI
 from langgraph._internal._runnable import RunnableCallable
-from langgraph.cache.memory import InMemoryCache
-from langgraph.checkpoint.memory import InMemorySaver
-from langgraph.func import entrypoint, task
+from langgraph.func import task
 from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.runtime import get_runtime
 from langgraph.types import Command, RetryPolicy, Send, interrupt
 
 import flotilla
-from flotilla import _encoding
-from shops import deployed, reason_for_pause, refusal_of, result_of
-from test_langgraph import chat, confirm, output, result_of_node
+from flotilla.langgraph import checkpointer
+from shops import deployed, reason_for_pause, result_of
+from test_langgraph import THREAD, chat, confirm, output, result_of_node
 
 pytestmark = pytest.mark.flotilla
 
@@ -128,6 +128,49 @@ async def test_a_past_update_refers_to_the_messages_of_the_deployed_code(update,
         assert await run.result(timeout=30) == [prompt if each == "prompt" else each for each in kept]
 
 
+@flotilla.step
+async def extend(messages: list[AnyMessage]) -> list[AnyMessage]:
+    return [*messages, AIMessage("found")]
+
+
+@flotilla.step
+async def first_id(state) -> str:
+    return state["messages"][0].id
+
+
+async def extending(state):
+    return {"messages": await extend(state["messages"])}
+
+
+async def removing(state):
+    return {"messages": [RemoveMessage(await first_id(state=state))]}
+
+
+async def after_deploy(node, *prompts):
+    async def body(settings, wait):
+        state = await graph.ainvoke({"messages": [*settings["prompts"], ("user", "hello")]})
+        await wait()
+        return [each.text for each in state["messages"]]
+
+    graph, before = sequence(MessagesState, node).compile(), {"prompts": [SystemMessage("old")]}
+    async with deployed(before, {"prompts": [*map(SystemMessage, prompts)]}, body) as run:
+        return await (run.result(timeout=30) if len(prompts) == 1 else reason_for_pause(run))
+
+
+@pytest.mark.parametrize("prompt", ["old", "new"])
+@pytest.mark.parametrize(("node", "texts"), [(extending, ["old", "hello", "found"]), (removing, ["hello"])])
+async def test_the_result_of_a_step_inside_a_node_has_the_present_ids_of_its_messages(node, texts, prompt):
+    assert await after_deploy(node, prompt) == texts
+
+
+async def test_a_run_pauses_if_a_deploy_leaves_open_which_message_a_step_has_named():
+    assert "the result of step 'first_id' refers to a message" in await after_deploy(removing, "new", "other")
+
+
+async def nothing(state):
+    return state
+
+
 async def test_the_id_of_a_message_does_not_identify_a_call():
     describe = flotilla.step(nothing)._describer.describe
     first, second, other = (describe(([SystemMessage(text, id=id)],), {}) for text, id in ("a1", "a2", "b1"))
@@ -163,8 +206,8 @@ async def test_a_replay_has_the_edit_of_a_message_that_a_failed_attempt_has_made
     assert await result_of(ask) == {"cents": 100}
 
 
-@pytest.mark.parametrize("fails", [False, True])
-async def test_a_node_does_not_take_the_record_of_another_with_its_function(fails):
+@pytest.mark.parametrize(("fails", "named"), [(False, "node"), (True, "node"), (False, "graph")])
+async def test_a_node_does_not_take_the_record_of_another_with_its_function(fails, named):
     def notifier(channel):
         async def send(state):
             ledger.append(channel)
@@ -174,15 +217,56 @@ async def test_a_node_does_not_take_the_record_of_another_with_its_function(fail
         return flotilla.step(send)
 
     async def body(settings, wait):
-        name = settings["channel"]
+        names = {"node": "send", "graph": None, named: (channel := settings["channel"])}
+        builder = StateGraph(dict).add_node(names["node"], nodes[channel]).add_edge(START, names["node"])
         with contextlib.suppress(ConnectionError):
-            await StateGraph(dict).add_node(name, nodes[name]).add_edge(START, name).compile().ainvoke({})
+            await builder.compile(name=names["graph"]).ainvoke({})
         await wait()
 
     ledger, nodes = [], {each: notifier(each) for each in ("email", "sms")}
     async with deployed({"channel": "email"}, {"channel": "sms"}, body) as run:
-        assert "recorded for node 'email'" in await reason_for_pause(run)
+        assert "recorded for node 'email" in await reason_for_pause(run)
     assert ledger == ["email"]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_a_step_may_use_its_config_and_its_writer_while_the_graph_streams(is_async):
+    def think(state, config, writer, runtime):
+        writer("thinking")
+        runtime.stream_writer("thinking")
+        return {"messages": [ChatOpenAI(model="mock").invoke(state["messages"], config)]}
+
+    async def async_think(state, config):
+        return {"messages": [await chat().ainvoke(state["messages"], config)]}
+
+    async def ask(script):
+        parts = graph.astream({"messages": [("user", script)]}, THREAD, stream_mode=["custom", "messages"])
+        return [part if mode == "custom" else part[0].text async for mode, part in parts]
+
+    graph = sequence(MessagesState, flotilla.step(async_think if is_async else think)).compile(checkpointer())
+    assert await result_of(ask, "hello") == ["Done: "]
+
+
+@dataclasses.dataclass
+class Budget:
+    spent: list[int]
+
+
+@pytest.mark.parametrize(
+    "spend",
+    [
+        lambda state, runtime: runtime.context.spent.append(1),
+        lambda state: get_runtime().context.spent.append(1),
+        lambda state, config: config["configurable"]["spent"].append(1),
+    ],
+)
+async def test_a_change_of_the_context_or_the_config_is_refused(spend):
+    async def ask(_):
+        await graph.ainvoke({}, {"configurable": {"spent": []}}, context=Budget([]))
+
+    graph = sequence(dict, flotilla.step(spend, name="spend")).compile()
+    with pytest.raises(flotilla.RunFailed, match="a step has changed 'spent'"):
+        await result_of(ask)
 
 
 def scribble(state):
@@ -360,34 +444,6 @@ async def test_a_loop_of_a_graph_may_pass_an_at_most_once_step_again(charge):
     assert [each["cents"] for each in charge.ledger] == [2, 1]
 
 
-@pytest.fixture
-def no_adapter(monkeypatch):
-    monkeypatch.delitem(sys.modules, "flotilla.langgraph")
-    _encoding.warn.cache_clear()
-
-
-async def nothing(state):
-    return state
-
-
-@pytest.mark.parametrize(
-    "build",
-    [
-        lambda: sequence(dict, nothing).compile(InMemorySaver()),
-        lambda: sequence(dict, nothing).compile(cache=InMemoryCache()),
-        lambda: sequence(dict, nothing, retry_policy=RetryPolicy()).compile(),
-        lambda: sequence(dict, nothing, error_handler=nothing).compile(),
-        lambda: entrypoint()(nothing),
-    ],
-)
-async def test_a_graph_that_could_repeat_work_needs_the_adapter(build, no_adapter):
-    async def ask(_):
-        with contextlib.suppress(Exception):
-            await build().ainvoke({}, {"configurable": {"thread_id": "1"}})
-
-    assert "import flotilla.langgraph" in await refusal_of(ask)
-
-
 async def test_a_result_from_before_the_import_of_the_adapter_is_replayed(monkeypatch):
     @flotilla.step
     async def weigh(state) -> Parcel:
@@ -403,9 +459,3 @@ async def test_a_result_from_before_the_import_of_the_adapter_is_replayed(monkey
 
     async with deployed({"has_adapter": False}, {"has_adapter": True}, body) as run:
         assert await run.result(timeout=10) == [2]
-
-
-async def test_the_log_asks_for_the_adapter_for_any_other_graph(no_adapter, caplog):
-    assert await final_state(sequence(dict, nothing), {"cents": 1}) == {"cents": 1}
-    assert "import flotilla.langgraph" in caplog.text
-    caplog.clear()

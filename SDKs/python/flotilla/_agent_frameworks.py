@@ -4,11 +4,11 @@ import dis
 import sys
 import traceback
 import types
-from typing import Any
 
 _LOOPS = ("agents.run_internal.", "pydantic_ai.", "langgraph.", "langchain_core.", "flotilla.agents.")
 _TOOL_MAKERS = ("agents.tool.", "pydantic_ai.", "langgraph.", "langchain_core.", "langchain.")
 _CATCHERS = (*_LOOPS, "agents.tool.", "agents.mcp.", "langchain.")
+LANGGRAPH_REMEDY = "install flotilla-workflows[langgraph], and import flotilla.langgraph when the program starts"
 
 
 def _is_in(frame: types.FrameType, packages: tuple[str, ...]) -> bool:
@@ -53,19 +53,3 @@ def asks_if_async(frame: types.FrameType) -> bool:
 def lacks_langgraph_adapter(module: object) -> bool:
     """Whether a module is one of LangGraph or LangChain, and their adapter has not set its hooks."""
     return str(module).startswith(("langgraph.", "langchain_core.")) and "flotilla.langgraph" not in sys.modules
-
-
-def unadapted_graph(generator: Any) -> Any:
-    """Returns the graph that a new async generator runs without the adapter, or None."""
-    if generator.ag_code.co_qualname != "Pregel.astream":
-        return None
-    frame = generator.ag_frame
-    return frame.f_locals["self"] if lacks_langgraph_adapter(frame.f_globals.get("__name__")) else None
-
-
-def may_repeat_work(graph: Any) -> bool:
-    """Whether a graph keeps data that outlast a replay, or handles errors. The tasks of an entrypoint may do either."""
-    if type(graph).__name__ == "Pregel":
-        return True
-    settings = ("checkpointer", "cache", "store", "retry_policy", "error_handler_node")
-    return any(getattr(each, name, None) for each in (graph, *graph.nodes.values()) for name in settings)

@@ -18,6 +18,7 @@ from . import (
     _refusals,
     _renames,
     _tracebacks,
+    _unadapted_graphs,
 )
 from . import _frames as frames
 from ._calls import Call, Timer
@@ -76,6 +77,8 @@ class Execution(WorkflowLoop):
     redoes_siblings = True
     #: Gets each at-most-once step and a function that calls it, because a graph may run its node again.
     guard_step: Callable[[Any, Callable[[], Awaitable[Any]]], Coroutine[Any, Any, Any]] | None = None
+    #: Gets each step with its arguments and its recorded result, which may have IDs that differ in a replay.
+    revise_result: Callable[[Any, tuple[Any, ...], dict[str, Any], bytes], Awaitable[bytes]] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.
     observe_end: Callable[[BaseException | None], None] | None = None
     _grace: Grace | None = None
@@ -210,6 +213,10 @@ class Execution(WorkflowLoop):
                     self.post(frames.FOUND, number, payload=value)
                     del self.conditions[number]
 
+    def note_generator(self, generator: Any) -> None:
+        if generator.ag_code.co_qualname == "Pregel.astream":
+            _unadapted_graphs.check(self, generator.ag_frame)
+
     def _abandon(self, branch: Branch, scope: Scope, is_aborted: bool) -> None:
         """Cancels the task of a scope. `is_aborted` says that the reason is an error elsewhere."""
         scope.is_abandoned, branch.is_aborted = True, is_aborted
@@ -327,7 +334,7 @@ class Execution(WorkflowLoop):
             table.clear()
         self._main = self._start = self.continuation = self._own_error = self._interruption = None
         self.handlers = self.observe_end = self.agent_state = self.before_failure = self._grace = None
-        self.outlasting_steps = None
+        self.outlasting_steps = self.guard_step = None
 
     # Calls
 

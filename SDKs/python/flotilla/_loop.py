@@ -14,7 +14,6 @@ from contextvars import Context
 from typing import Any, Literal, NoReturn, cast
 
 from . import _agent_frameworks, _refusals, _tracebacks
-from ._encoding import warn
 from ._failures import is_interrupt
 from .errors import RunCancelled, WorkflowCodeError
 
@@ -23,7 +22,6 @@ log = logging.getLogger("flotilla")
 # A turn with more rounds of callbacks is taken for a busy loop, which would block the whole application.
 _ROUNDS_MAX = 500_000
 _UNWINDINGS_MAX = 100
-_LANGGRAPH_REMEDY = "install flotilla-workflows[langgraph], and import flotilla.langgraph when the program starts"
 _STOPPED_PATCH = "flotilla.await-stopped-task"
 
 #: The modules for which `run_in_executor` runs its function at once, as workflow code. Adapters add to it.
@@ -619,7 +617,8 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]
         if (caller := sys._getframe(1).f_globals.get("__name__")) not in inline_executor_callers:
             if _agent_frameworks.lacks_langgraph_adapter(caller):
-                raise self.refusal(f"LangChain would call a plain function on a thread; {_LANGGRAPH_REMEDY}")
+                remedy = _agent_frameworks.LANGGRAPH_REMEDY
+                raise self.refusal(f"LangChain would call a plain function on a thread; {remedy}")
             _refuse("threads")(self)
         # A plain `def` step returns a coroutine here.
         if isinstance(result := func(*args), Coroutine):
@@ -693,24 +692,15 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             asyncio._set_running_loop(outer)
 
     def _keep_generator(self, generator: AsyncGenerator[Any, Any]) -> None:
-        if (graph := _agent_frameworks.unadapted_graph(generator)) is not None:
-            self._check_unadapted(graph)
+        self.note_generator(generator)
         # The collector would finalize it at a different point in each replay.
         if len(self._generators) >= self._generators_max:
             self._generators = [each for each in self._generators if getattr(each, "ag_frame", None)]
             self._generators_max = 64 + 2 * len(self._generators)
         self._generators.append(generator)
 
-    def _check_unadapted(self, graph: object) -> None:
-        """A simple graph only gets a warning, because a program for version 0.2.0 may run one."""
-        problem = f"a graph may repeat work in a replay or a retry; {_LANGGRAPH_REMEDY}"
-        if _agent_frameworks.may_repeat_work(graph):
-            self.pause(problem)
-        else:
-            warn(problem)
-
-    def pause(self, reason: str) -> None:
-        """Pauses the run until its code is fixed."""
+    def note_generator(self, generator: Any) -> None:
+        """Receives each async generator before its start."""
 
     def release_generators(self, is_released: Callable[[Any], bool]) -> None:
         """Closes these generators when their last reference goes, as asyncio does."""

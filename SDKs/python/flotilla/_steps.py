@@ -348,6 +348,8 @@ class Step(Generic[P, R]):
         else:
             if is_checked:
                 self._hazards.check_arguments(self.name, description, self._describer.describe(args, kwargs))
+            if execution.revise_result is not None:
+                payload = await execution.revise_result(self, args, kwargs, payload)
             what = f"the result of step '{self.name}'"
             sent, marked = payload, _field_sets.unlisted(payload)
             payload = _defaults.unmarked(marked)

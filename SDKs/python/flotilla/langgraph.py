@@ -36,12 +36,12 @@ from .agents._calls import Options, refuse
 from .agents._connections import guard_connections
 from .agents._events import without_iterators
 from .agents._langgraph_caches import DeferredCache, with_deferred_cache
-from .agents._langgraph_hooks import graph_names
+from .agents._langgraph_configs import detach
 from .agents._langgraph_nodes import once
-from .agents._langgraph_repeats import node_names
+from .agents._langgraph_repeats import place_of_node
 from .agents._langgraph_sends import Branches
 from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_answers, prepared
-from .agents._langgraph_tools import detach, durable_tool, extended
+from .agents._langgraph_tools import durable_tool, extended
 from .agents._model_requests import request_model, shaping_options
 from .agents._outputs import parsed
 from .agents._overrides import overrides_only_plain
@@ -86,11 +86,6 @@ def _content(message: Any) -> object:
 def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
     calls = recorded["messages"][0]["data"].get("tool_calls", ())
     return [ToolCall(each["id"] or "", each["name"], each["args"]) for each in calls]
-
-
-def _asker(config: Any) -> str:
-    """Names the running node by its graphs and the nodes around it. That of each `create_agent` is called `model`."""
-    return "/".join(dict.fromkeys([*graph_names.get(), *node_names(config)]))
 
 
 def _schemas(tools: Any) -> dict[str, object]:
@@ -179,7 +174,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
             return await request_model(
                 request,
                 options,
-                _asker(own),
+                place_of_node(own),
                 identity,
                 answered,
                 _calls_in,

@@ -49,6 +49,7 @@ from ._calls import is_in_agent_step, refuse, refuse_in_step
 from ._endings import endings
 from ._langgraph_answers import answers_of
 from ._langgraph_breakpoints import breakpoints
+from ._langgraph_configs import discard
 from ._langgraph_ids import check_message_ids, checkpoint_id, is_replayed, message_id, record_seed
 from ._langgraph_interrupts import interrupt_ids, thread_of
 from ._langgraph_nodes import check_end, note_start
@@ -57,6 +58,7 @@ from ._langgraph_repeats import (
     RUNTIME,
     SCRATCHPAD,
     failed_tasks,
+    graph_names,
     interrupted_tasks,
     node_input,
     node_of,
@@ -72,8 +74,6 @@ from ._request_sequences import check_last_request
 #: The key in the metadata of wrapped models and tools.
 DURABLE = "flotilla_durable"
 _UNNAMED = "LangGraph"
-#: Those of the graphs around the running code.
-graph_names: ContextVar[tuple[str, ...]] = ContextVar("flotilla.graph_names", default=())
 
 
 class _Guard(BaseCallbackHandler):
@@ -118,10 +118,6 @@ def _start_task(loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any)
     if isinstance(loop, _loop.WorkflowLoop):
         return loop.create_task(coroutine, **options)
     return vars(asyncio)["eager_task_factory"](loop, coroutine, **options)
-
-
-def discard(chunk: object) -> None:
-    """The stream writer of a step."""
 
 
 def _leave_callbacks() -> None:
@@ -229,7 +225,8 @@ def _in_node(config: Any, input: object) -> Iterator[None]:
     numbering, started = asking, None
     if in_workflow() and config and "configurable" in config and (run := run_of(config)):
         running_node.set(config)
-        required("a node").guard_step = _langgraph_steps.guard_step
+        execution = required("a node")
+        execution.guard_step, execution.revise_result = _langgraph_steps.guard_step, _langgraph_steps.revise_result
         if (own := requests_of(config).setdefault(run.task_id, Requests())) not in holders:
             enclosing_requests.set((*holders, own))
         if SCRATCHPAD in config["configurable"] and (outer is None or run_of(outer) is not run):

@@ -1,12 +1,15 @@
 """Records the messages of the state in a tool's `Command` by reference. A handoff returns the whole conversation.
 
 A deploy that edits a message also changes its ID, so a recorded copy would come back beside the edited one.
+A message of a module gets another ID in each process.
 """
 
 import collections
 import contextlib
 import copy
 import dataclasses
+import hashlib
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -14,11 +17,13 @@ from langchain_core.messages import BaseMessage, RemoveMessage
 from langgraph.types import Command, Overwrite, Send
 from pydantic import BaseModel
 
-from .._encoding import warn
+from .._decoding import parse
+from .._encoding import encode, warn
 from .._execution import required
 from ._aliases import copied, fill, parts_of
 
 _REFERENCE = "flotilla.message"
+_GENERATED_ID = re.compile(rb"(?:lc_)?[0-9a-f]{8}-[0-9a-f-]{27}")
 
 
 def replaced(value: Any, matches: Callable[[Any], bool], change: Callable[[Any], Any], skips: Any = BaseModel) -> Any:
@@ -77,20 +82,24 @@ def _groups(given: dict[str, Any]) -> dict[str, list[BaseMessage]]:
     return groups
 
 
+def _places_in(groups: dict[str, list[BaseMessage]]) -> dict[str, list[Any]]:
+    """Returns the group, the index and the group's size for each unique ID."""
+    uses = collections.Counter({id(each): each.id for group in groups.values() for each in group}.values())
+    return {
+        each.id: [name, index, len(group)]
+        for name, group in groups.items()
+        for index, each in enumerate(group)
+        if each.id and uses[each.id] == 1
+    }
+
+
 class Conversations:
     """Those that one attempt gets, as they were at its start."""
 
     def __init__(self, given: dict[str, Any]) -> None:
         self._lists = [(each, [*each]) for state in given.values() for each in conversations(state).values()]
         self._texts = {id(each): text_of(each) for _, messages in self._lists for each in messages}
-        groups = _groups(given)
-        uses = collections.Counter({id(each): each.id for group in groups.values() for each in group}.values())
-        self._places = {
-            each.id: [name, index, len(group)]
-            for name, group in groups.items()
-            for index, each in enumerate(group)
-            if each.id and uses[each.id] == 1
-        }
+        self._places = _places_in(_groups(given))
 
     def are_carried(self, tool: str, result: object) -> bool:
         """Whether a result has each change that the tool has made in place."""
@@ -167,3 +176,24 @@ def with_messages(tool: str, result: object, places: dict[str, Any], given: dict
         return present if is_same or isinstance(value, dict) else value.model_copy(update={"id": present.id})
 
     return replaced(result, matches, resolve, BaseMessage)
+
+
+async def with_present_ids(step: str, given: dict[str, Any], payload: bytes) -> bytes:
+    """Gives the result of a plain step the IDs that the messages among its arguments have in this execution."""
+    groups = _groups({name: [each] if _is_message(each) else each for name, each in given.items()})
+    if not groups or not (named := {*map(bytes.decode, _GENERATED_ID.findall(payload))}):
+        return payload
+    places = _places_in(groups)
+    own = encode({id: place for id, place in places.items() if id in named})
+    execution, key = required("a step"), hashlib.sha256(payload).hexdigest()[:16]
+    for id, (name, index, count) in parse(await execution._fix_defaults(f"messages:{key}", 0, own)).items():
+        if id in places:
+            continue
+        if len(group := groups.get(name, [])) == count and (present := group[index].id) and present not in named:
+            payload = payload.replace(id.encode(), encode(present)[1:-1])
+        else:
+            execution.doubt(
+                f"the result of step '{step}' refers to a message that its arguments lack, and the messages of its "
+                "type have changed; if you accept that, it counts as another message"
+            )
+    return payload

@@ -12,6 +12,8 @@ SCRATCHPAD = "__pregel_scratchpad"
 
 #: The configs of the nodes that run the current graph, from the outermost.
 outer_nodes: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.outer_nodes", default=())
+#: The names of the graphs around the running code.
+graph_names: ContextVar[tuple[str, ...]] = ContextVar("flotilla.graph_names", default=())
 #: The config of the running node.
 running_node: ContextVar[Any] = ContextVar("flotilla.running_node", default=None)
 #: The state that it has got.
@@ -28,10 +30,11 @@ def node_of(config: Any) -> Any:
     return config if run_of(config) else running_node.get() or config
 
 
-def node_names(config: Any) -> list[str]:
-    """Returns that of a config's node and those of the nodes around it, from the outermost."""
+def place_of_node(config: Any, *inner: str) -> str:
+    """Names a config's node by its graphs and the nodes around it. That of each `create_agent` is called `model`."""
     path = str(config.get("metadata", {}).get("langgraph_checkpoint_ns", "")).split("|")
-    return [each.partition(":")[0] for each in path if ":" in each]
+    nodes = [each.partition(":")[0] for each in path if ":" in each]
+    return "/".join(dict.fromkeys([*graph_names.get(), *nodes, *inner]))
 
 
 def failed_tasks() -> set[str]:

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from typing import Any
 
 from langgraph._internal._runnable import RunnableCallable
-from langgraph.errors import GraphBubbleUp
 from langgraph.types import Command
 
 from .. import _error_classes, _failures
@@ -21,8 +20,9 @@ from ..errors import FlotillaError, StepFailed, Unencodable, WrongState
 from ._calls import seeing_originals
 from ._errors import CallFailed, restore, without_inputs
 from ._events import has_large_number
+from ._langgraph_configs import ConfigCopies, discard, is_for_graph
 from ._langgraph_messages import with_messages
-from ._langgraph_repeats import node_names, run_of, running_node
+from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_node
 from ._langgraph_results import dump, load
 from ._langgraph_states import GivenState, StateCopies, has_members
 
@@ -32,6 +32,11 @@ _KEY = "flotilla.node"
 
 class _Update(Command[Any]):
     """Stands for a result that is no `Command`."""
+
+
+def is_node_result(payload: bytes) -> bool:
+    """Whether a step has recorded this as a node."""
+    return f'"{_KEY}":'.encode() in payload
 
 
 def _dump(name: str, result: object) -> Any:
@@ -51,11 +56,6 @@ def _as_commands(result: object) -> Any:
     return result if has_command else _Update(update=result)
 
 
-def _place_of(node: RunnableCallable) -> str:
-    """Names a node, or a router, by the nodes around it. Several may share a function and differ in its object."""
-    return "/".join(dict.fromkeys([*node_names(running_node.get() or {}), str(node.name)]))
-
-
 def _is_disposable(node: RunnableCallable, input: object) -> bool:
     """Whether LangGraph has built an input for this call alone, as it does from the members of a state."""
     with contextlib.suppress(KeyError, TypeError):
@@ -68,7 +68,9 @@ class _NodeCall:
     """One call of a step by its graph."""
 
     def __init__(self, step: Step[..., Any], node: RunnableCallable, given: dict[str, Any]) -> None:
-        self._step, self._place, self._state = step, _place_of(node), GivenState(given).take()
+        self._step, self._state, self._injected = step, GivenState(given).take(), node.func_accepts
+        #: Several nodes may share a function, and differ in its object.
+        self._place = place_of_node(running_node.get() or {}, str(node.name))
         self._is_disposable = _is_disposable(node, next(iter(given.values()), None))
 
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
@@ -115,28 +117,34 @@ class _NodeCall:
         async def finish() -> Any:
             with self._carrying_errors():
                 value = await result
+            return checked(value)
+
+        def checked(value: object) -> Any:
+            configs.check()
             return self._recorded(value, copies)
 
-        copies = StateCopies(self._state)
+        copies, configs = StateCopies(self._state), ConfigCopies("return that in the state, or change it in a tool")
+        config = configs.copy(kwargs.get("config") if "config" in self._injected else None)
+        injected = {"config": config, "runtime": config["configurable"].get(RUNTIME), "writer": discard}
         own = {
             name: copy.copy(each) if self._is_disposable and has_members(each) else each
             for name, each in copies.copies.items()
-        }
+        } | {name: each for name, each in injected.items() if name in self._injected}
         with self._carrying_errors():
             result = self._step.function(
                 *(own.get(str(place), each) for place, each in enumerate(args)),
                 **{name: own.get(name, each) for name, each in kwargs.items()},
             )
-        return finish() if inspect.isawaitable(result) else self._recorded(result, copies)
+        return finish() if inspect.isawaitable(result) else checked(result)
 
     @contextlib.contextmanager
     def _carrying_errors(self) -> Iterator[None]:
         try:
             yield
-        except GraphBubbleUp:
-            problem = f"step '{self._step.name}' interrupts its graph; do that in a node that is no step"
-            raise WrongState(problem) from None
         except Exception as error:
+            if is_for_graph(error):
+                problem = f"step '{self._step.name}' interrupts its graph; do that in a node that is no step"
+                raise WrongState(problem) from None
             if isinstance(error, FlotillaError) or _error_classes.is_registered(error):
                 raise
             raise CallFailed(error, {}, self._place) from without_inputs(error)

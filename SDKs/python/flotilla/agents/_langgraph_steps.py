@@ -1,4 +1,4 @@
-"""The steps of a node that runs again: its retry policy judges their errors, and no at-most-once one repeats."""
+"""The steps that a node calls: its retry policy judges their errors, and no at-most-once one repeats with it."""
 
 import builtins
 import contextlib
@@ -11,8 +11,10 @@ from .._steps import Step
 from ..errors import RunCancelled, StepFailed, WrongState
 from ._agent_runs import UNRECORDED, noting
 from ._calls import is_own_step
+from ._langgraph_messages import with_present_ids
 from ._langgraph_nodes import enclosing_call
 from ._langgraph_repeats import check_start, run_of, running_node
+from ._langgraph_step_nodes import is_node_result
 from ._replay import local
 from ._sources import package_of
 
@@ -64,3 +66,10 @@ async def guard_step(step: Step[..., Any], start: Callable[[], Awaitable[Any]]) 
         if not isinstance(problem, (*UNRECORDED, RunCancelled)):
             runs[:] = runs[1:]
         raise
+
+
+async def revise_result(step: Step[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any], payload: bytes) -> bytes:
+    """Follows each step. One that is itself a node records its messages by reference."""
+    if is_own_step(step) or is_node_result(payload):
+        return payload
+    return await with_present_ids(step.name, {str(place): each for place, each in enumerate(args)} | kwargs, payload)

@@ -8,7 +8,7 @@ from typing import Any
 
 from langchain_core import tools
 from langchain_core.messages import ToolMessage
-from langchain_core.runnables.config import ensure_config, run_in_executor, var_child_runnable_config
+from langchain_core.runnables.config import ensure_config, run_in_executor
 from langchain_core.tools import FILTERED_ARGS, BaseTool
 from langgraph.errors import GraphBubbleUp
 from langgraph.prebuilt import ToolNode, ToolRuntime
@@ -43,7 +43,7 @@ from ._langgraph_arguments import ArgumentCopies, without_message_ids
 from ._langgraph_bindings import binding_of, binding_of_copy, hidden_in
 from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
-from ._langgraph_hooks import discard
+from ._langgraph_configs import CHECKPOINTER, INTERNAL, ConfigCopies, discard, is_for_graph
 from ._langgraph_inputs import inputs_of
 from ._langgraph_messages import conversations, with_messages
 from ._langgraph_nodes import once
@@ -54,7 +54,7 @@ from ._langgraph_states import GivenState, StateCopies, has_members, members_in
 from ._langgraph_streams import is_hidden
 from ._langgraph_surroundings import Surroundings
 from ._mcp_errors import check_answered
-from ._members import encoded_members, unchangeable
+from ._members import encoded_members
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
 from ._repeated_keys import DirectCall, direct_call
 from ._replay import digest
@@ -63,9 +63,7 @@ from ._subjects import SECRET, subject_of
 from ._tool_threads import has_slot, to_thread
 from ._writers import access_of, tool_finders
 
-_INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 _MCP = ("langchain.mcp", "langchain_mcp_adapters")
-_CHECKPOINTER = "__pregel_checkpointer"
 #: pydantic leaves an attribute with such a name on the class.
 _WRAPPED = "__flotilla_wrapped__"
 
@@ -83,22 +81,6 @@ def extended(inner: Any, kind: str, *methods: Callable[..., Any]) -> Any:
     subclass = type(base.__name__, (base,), members | {each.__name__: each for each in (*methods, __setattr__)})
     object.__setattr__(copy, "__class__", subclass)
     return copy
-
-
-def detach(config: Any) -> Any:
-    """In a step: drops the callbacks and the channels of the graph, which belong to the workflow's loop."""
-    detached = ensure_config(config)
-    detached["callbacks"] = None
-    detached["configurable"] = {
-        # Without this key, a delegate would keep its parent's thread in a checkpointer of its own.
-        name: None if name == _CHECKPOINTER else item
-        for name, item in detached["configurable"].items()
-        if name in (RUNTIME, _CHECKPOINTER) or not name.startswith(_INTERNAL)
-    }
-    if runtime := detached["configurable"].get(RUNTIME):
-        detached["configurable"][RUNTIME] = runtime.override(stream_writer=discard)
-    var_child_runnable_config.set(detached)
-    return detached
 
 
 @dataclasses.dataclass
@@ -242,7 +224,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
         async def result() -> Any:
             # Other injected data make another call, which must not take the place of an at-most-once one.
             inputs = None
-            if (run := run_of(node)) is not None and node["configurable"].get(_CHECKPOINTER):
+            if (run := run_of(node)) is not None and node["configurable"].get(CHECKPOINTER):
                 inputs = inputs_of(
                     run, (call.name, identity), source, _injected_in(tool_input, call), context, settings_of(config)
                 )
@@ -363,7 +345,7 @@ def _states_in(input: Any, call: ToolCall) -> dict[str, Any]:
 def settings_of(config: Any) -> dict[str, bytes]:
     """Returns the application's data in a config."""
     return encoded_members(
-        {name: item for name, item in config["configurable"].items() if not name.startswith(_INTERNAL)}
+        {name: item for name, item in config["configurable"].items() if not name.startswith(INTERNAL)}
     )
 
 
@@ -406,28 +388,12 @@ async def _call(
         return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))
 
     async def invoke() -> Any:
-        given, own, states, checks = input, own_context.get(), StateCopies(state), []
-
-        arguments = ArgumentCopies(call.name)
-
-        def protected(value: object, name: str, remedy: str) -> Any:
-            copy, check = unchangeable(value, name, remedy)
-            checks.append(check)
-            return copy
-
-        def for_step(config: Any) -> Any:
-            settings = (detached := detach(config))["configurable"]
-            runtime = settings.pop(RUNTIME, None)
-            settings.update(protected(settings, "the config", "keep that in the graph's context"))
-            if runtime is not None:
-                is_own = runtime.context is context
-                other = own if is_own else protected(runtime.context, "the graph's context", "use the tool's runtime")
-                settings[RUNTIME] = runtime.override(context=other)
-            return detached
+        given, own, states = input, own_context.get(), StateCopies(state)
+        arguments, configs = ArgumentCopies(call.name), ConfigCopies("use the tool's runtime", (context, own))
 
         def argument(name: str, item: Any) -> Any:
             if isinstance(item, ToolRuntime):
-                copy, settings = states.copies[name], for_step(item.config)
+                copy, settings = states.copies[name], configs.copy(item.config)
                 return dataclasses.replace(item, config=settings, context=own, state=copy, stream_writer=discard)
             if name in states.copies:
                 return states.copies[name]
@@ -436,17 +402,16 @@ async def _call(
         if isinstance(input, dict):
             given = {name: argument(name, item) for name, item in input.items()}
         try:
-            result = await execute(given, config=for_step(config), callbacks=None)
-        except (KeyError, GraphBubbleUp) as error:
-            if isinstance(error, GraphBubbleUp) or "__pregel" in str(error):
+            result = await execute(given, config=configs.copy(config), callbacks=None)
+        except Exception as error:
+            if is_for_graph(error):
                 raise WrongState(
                     f"tool '{call.name}' interrupts or steers its graph, so it needs inline=True"
                 ) from None
             raise
         edits = states.check(call.name, result)
         arguments.check(result)
-        for check in checks:
-            check()
+        configs.check()
         result, places = states.with_references(result)
         return dump(result) | {name: item for name, item in {"edits": edits, "places": places}.items() if item}
 
