@@ -96,8 +96,23 @@ async def test_an_update_does_not_erase_what_an_inline_tool_has_appended():
         await result_of(ask)
 
 
-@pytest.mark.parametrize("kept", [[], ["system"]])
-async def test_an_update_does_not_bring_back_what_an_inline_tool_has_cleared(kept):
+async def test_a_new_conversation_may_follow_the_clear_of_another_task():
+    @tool(inline=True)
+    async def forget() -> None:
+        """Forgets."""
+        await history.clear()
+
+    async def ask(_: str) -> list[str]:
+        await update_transcript(history, ["system", "first"])
+        await output(create_agent(chat(), [forget]))("forget")
+        await update_transcript(history, ["system", "second"])
+        return await history.read()
+
+    assert await result_of(ask) == ["system", "second"]
+
+
+@pytest.mark.parametrize(("kept", "start"), [([], 0), (["system"], 0), ([], 1)])
+async def test_an_update_does_not_bring_back_what_an_inline_tool_has_cleared(kept, start):
     @tool(inline=True)
     async def forget() -> None:
         """Forgets."""
@@ -108,7 +123,7 @@ async def test_an_update_does_not_bring_back_what_an_inline_tool_has_cleared(kep
         await history.append("system", "secret")
         items = await history.read()
         await output(create_agent(chat(), [forget]))("forget")
-        await update_transcript(history, [*items, "answer"])
+        await update_transcript(history, [*items[start:], "answer"])
 
     with pytest.raises(flotilla.RunFailed, match="would erase"):
         await result_of(ask)

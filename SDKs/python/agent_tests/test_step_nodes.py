@@ -163,6 +163,25 @@ async def test_the_result_of_a_step_inside_a_node_has_the_present_ids_of_its_mes
     assert await after_deploy(node, prompt) == texts
 
 
+async def test_equal_results_for_other_messages_keep_their_ids():
+    async def node(state):
+        first = state["messages"][0]
+        saved = flotilla.step(lambda messages: first.id, name="save")
+        assert [await saved([each]) for each in state["messages"]] == [first.id] * 2
+
+    await final_state(sequence(MessagesState, node), {"messages": [("user", "a"), ("user", "b")]})
+
+
+async def test_a_task_keeps_the_arguments_that_are_named_like_injected_ones():
+    async def describe(title, runtime, writer, config):
+        return [title, runtime, writer, config]
+
+    async def body():
+        return await task(flotilla.step(describe))("Alien", runtime=117, writer="O'Bannon", config={"hd": True})
+
+    assert await result_of_node(body) == ["Alien", 117, "O'Bannon", {"hd": True}]
+
+
 async def test_a_run_pauses_if_a_deploy_leaves_open_which_message_a_step_has_named():
     assert "the result of step 'first_id' refers to a message" in await after_deploy(removing, "new", "other")
 

@@ -107,6 +107,25 @@ async def test_a_running_tool_finishes_in_an_inner_group(code):
     assert till.log == ["began", "paid"]
 
 
+async def test_the_timeout_of_one_agent_in_a_failed_map_does_not_interrupt_another():
+    async def work():
+        async with asyncio.TaskGroup() as group:
+            group.create_task(SHOPS["openai-agents"](till.pay)("A1"))
+            async with asyncio.timeout(600):
+                await SHOPS["openai-agents"](limited.pay)("A1")
+
+    till, limited = Till(), Till()
+    async with started(lambda _: in_map(work)) as run:
+        await limited.began.wait()
+        await end_sibling(run, till, "fail")
+        await run._session.skip(601)
+        await end_sibling(run, till, "fail")
+        till.may_end.set()
+        with pytest.raises(flotilla.RunFailed):
+            await run.result(timeout=30)
+    assert (limited.log, till.log) == (["began"], ["began", "paid"])
+
+
 async def test_another_timer_of_a_failed_map_does_not_interrupt_the_tool():
     async def work():
         asyncio.get_running_loop().call_later(600, lambda: None)

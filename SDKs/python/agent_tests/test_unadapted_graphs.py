@@ -24,6 +24,7 @@ def process():
         ("retried step", ["kettle"], 2),
         ("failed at-most-once step", ["kettle"], 2),
         ("own checkpointer", ["kettle", "fee"] * 2, 0),
+        ("seeded checkpointer", ["gift", *["kettle", "fee"] * 2], 0),
     ],
 )
 def test_a_correct_graph_runs(process, name, items, effects):
@@ -31,7 +32,8 @@ def test_a_correct_graph_runs(process, name, items, effects):
 
 
 @pytest.mark.parametrize(
-    ("name", "effects"), [("finished at-most-once step", 1), ("shared checkpointer", 0), ("plain function", 0)]
+    ("name", "effects"),
+    [("finished at-most-once step", 1), ("shared checkpointer", 0), ("bound checkpointer", 0), ("plain function", 0)],
 )
 def test_the_reason_for_a_pause_names_the_import(process, name, effects):
     reason, count = json.loads(process.stdout)[name]

@@ -54,15 +54,19 @@ GRAPHS = {
     "finished at-most-once step": lambda: graph_of(repeated),
     "own checkpointer": lambda: graph_of(add_fee, InMemorySaver()),
     "shared checkpointer": lambda: graph_of(add_fee, saver),
+    "seeded checkpointer": lambda: graph_of(add_fee, InMemorySaver()),
+    "bound checkpointer": lambda: graph_of(add_fee, saver).with_config(configurable={"thread_id": "bound"}),
     "plain function": lambda: graph_of(lambda state: None),
 }
 
 
 @flotilla.workflow
 async def shop(name: str) -> list:
-    graph = GRAPHS[name]()
+    graph, config = GRAPHS[name](), None if "bound" in name else {"configurable": {"thread_id": name}}
+    if "seeded" in name:
+        await graph.aupdate_state(config, {"items": ["gift"]}, "node")
     for _ in range(2 if "checkpointer" in name else 1):
-        state = await graph.ainvoke({"items": ["kettle"]}, {"configurable": {"thread_id": name}})
+        state = await graph.ainvoke({"items": ["kettle"]}, config)
     await flotilla.checkpoint("waits", True)
     await flotilla.Signal("end").receive()
     return state["items"]

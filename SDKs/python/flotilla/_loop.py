@@ -227,6 +227,8 @@ class Branch(asyncio.Task[Any]):
     item: Scope | None = None
     #: Whether its latest cancellation has come from a group, a saga, a map or a handler, for the error of other code.
     is_aborted = False
+    #: The same for the cancellation before that one, if it still applies.
+    _was_aborted = False
     #: The `TaskGroup` whose cancellation of its body, this task, has been delayed.
     failed_group: object = None
 
@@ -249,6 +251,7 @@ class Branch(asyncio.Task[Any]):
         if self.unwinding and not loop.waits_in_cleanup(self):
             self.unwinding = 0
         problem = None if self.done() else _failure_of_group(sys._getframe().f_back, self)
+        self._was_aborted = self.is_aborted and self.cancelling() > 0
         self._note_source(sys._getframe().f_back, problem)
         if problem is not None:
             loop.group_failed(problem)
@@ -354,6 +357,9 @@ class Branch(asyncio.Task[Any]):
             # The cancellation that waits takes over, so the task does not continue after its own timeout.
             return 1
         remaining = super().uncancel()
+        if self._was_aborted and sys._getframe(1).f_code.co_qualname == "Timeout.__aexit__":
+            # The timeout covers nothing outside its block.
+            self.is_aborted = True
         if remaining < self.owed:
             self.owed = 0
         return remaining

@@ -45,7 +45,8 @@ class OutlastingSteps:
                 timer.expire()
                 # After the function's end, a cancelled agent leaves its tools running.
                 for call in steps:
-                    if timer.can_wait and owner and owner.number in call.branch.path:
+                    is_covered = timer.can_wait and owner is not None and owner.number in call.branch.path
+                    if is_covered and timer.execution.spares(call.branch):
                         call.withdraw()
 
         if (owner := timer.branch) is not None and (steps := self._in(owner.scope.item())):

@@ -17,9 +17,8 @@ class Knowledge:
     """What one task knows of a transcript."""
 
     version: int = -1
-    #: The number of items that it has last read or stored, and the first one.
-    count: int = 0
-    first: object = None
+    #: The last of the items that it has read or stored, if there were any.
+    end: Sequence[object] = ()
     #: Whether the task has read that version, and has not updated the transcript since.
     is_read: bool = False
 
@@ -52,7 +51,7 @@ class Versions:
 
     def note_read(self, items: Sequence[object]) -> None:
         own = self._own()
-        own.count, own.first = len(items), next(iter(items), None)
+        own.end = items[-1:]
         own.version, own.is_read = self.current, True
         self._close(own)
         self._open.append(own)
@@ -77,7 +76,7 @@ class Versions:
         self._own().is_read = False
         for each in enclosing_readers.get():
             if each in self._known and not each.is_read:
-                each.version, each.count, each.first = self.current, len(items), next(iter(items), None)
+                each.version, each.end = self.current, items[-1:]
 
 
 _versions = weakref.WeakKeyDictionary[object, collections.defaultdict[str, Versions]]()

@@ -17,7 +17,7 @@ async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
     before = await transcript._read()
     differs = (kept := items[: len(before)]) != before and recordable(kept) != before
     if basis is not None and basis.version != versions.current:
-        restores_cleared = len(before) < basis.count <= len(items) and items[0] == basis.first
+        restores_cleared = any(each in items and each not in before for each in basis.end)
         if differs or restores_cleared:
             raise WrongState(
                 f"transcript '{transcript.name}' has changed since it was read, and an update would erase that; "

@@ -8,7 +8,6 @@ import collections
 import contextlib
 import copy
 import dataclasses
-import hashlib
 import re
 from collections.abc import Callable
 from typing import Any
@@ -21,6 +20,7 @@ from .._decoding import parse
 from .._encoding import encode, warn
 from .._execution import required
 from ._aliases import copied, fill, parts_of
+from ._replay import count, digest
 
 _REFERENCE = "flotilla.message"
 _GENERATED_ID = re.compile(rb"(?:lc_)?[0-9a-f]{8}-[0-9a-f-]{27}")
@@ -155,10 +155,10 @@ def with_messages(tool: str, result: object, places: dict[str, Any], given: dict
     groups = _groups(given)
     by_id = {each.id: each for group in groups.values() for each in group}
 
-    def edited(name: str, index: int, count: int) -> BaseMessage | None:
+    def edited(name: str, index: int, size: int) -> BaseMessage | None:
         """Returns the message in a place, or None if a deploy has removed it."""
         group = groups.get(name, [])
-        if len(group) != count and any(each.id not in places for each in group):
+        if len(group) != size and any(each.id not in places for each in group):
             required("a tool").doubt(
                 f"the recorded result of tool '{tool}' refers to a message that the state lacks, and the number of "
                 "messages of its type has changed; if you accept that, it refers to the one in that position"
@@ -185,11 +185,11 @@ async def with_present_ids(step: str, given: dict[str, Any], payload: bytes) -> 
         return payload
     places = _places_in(groups)
     own = encode({id: place for id, place in places.items() if id in named})
-    execution, key = required("a step"), hashlib.sha256(payload).hexdigest()[:16]
-    for id, (name, index, count) in parse(await execution._fix_defaults(f"messages:{key}", 0, own)).items():
+    execution, key = required("a step"), f"messages:{digest([step, payload])}"
+    for id, (name, index, size) in parse(await execution._fix_defaults(key, count(key), own)).items():
         if id in places:
             continue
-        if len(group := groups.get(name, [])) == count and (present := group[index].id) and present not in named:
+        if len(group := groups.get(name, [])) == size and (present := group[index].id) and present not in named:
             payload = payload.replace(id.encode(), encode(present)[1:-1])
         else:
             execution.doubt(

@@ -67,8 +67,8 @@ def _is_disposable(node: RunnableCallable, input: object) -> bool:
 class _NodeCall:
     """One call of a step by its graph."""
 
-    def __init__(self, step: Step[..., Any], node: RunnableCallable, given: dict[str, Any]) -> None:
-        self._step, self._state, self._injected = step, GivenState(given).take(), node.func_accepts
+    def __init__(self, step: Step[..., Any], node: RunnableCallable, given: dict[str, Any], injected: set[str]) -> None:
+        self._step, self._state, self._injected = step, GivenState(given).take(), injected
         #: Several nodes may share a function, and differ in its object.
         self._place = place_of_node(running_node.get() or {}, str(node.name))
         self._is_disposable = _is_disposable(node, next(iter(given.values()), None))
@@ -168,24 +168,26 @@ class _NodeCall:
         return commands.update if isinstance(commands, _Update) else commands
 
 
-async def _run_node(bound: Any, node: RunnableCallable, /, *args: Any, **kwargs: Any) -> Any:
+async def _run_node(bound: Any, node: RunnableCallable, injected: set[str], /, *args: Any, **kwargs: Any) -> Any:
     given = {str(place): each for place, each in enumerate(args, len(bound.args))}
-    given |= {name: each for name, each in kwargs.items() if name not in node.func_accepts}
-    return await _NodeCall(bound.func, node, given).run(*bound.args, *args, **bound.keywords | kwargs)
+    given |= {name: each for name, each in kwargs.items() if name not in injected}
+    return await _NodeCall(bound.func, node, given, injected).run(*bound.args, *args, **bound.keywords | kwargs)
 
 
 _invoke = RunnableCallable.ainvoke
 
 
 @functools.wraps(_invoke)
-async def _invoke_step(self: RunnableCallable, *args: Any, **kwargs: Any) -> Any:
+async def _invoke_step(self: RunnableCallable, input: Any, *args: Any, **kwargs: Any) -> Any:
     """Nodes, routers and the functions of `@task` pass here."""
     function: Any = self.func or self.afunc
     bound = function if isinstance(function, functools.partial) else functools.partial(function)
     if in_workflow() and isinstance(bound.func, Step) and not bound.func._is_transactional:
         self = copy.copy(self)
-        self.afunc = functools.partial(_run_node, bound, self)
-    return await _invoke(self, *args, **kwargs)
+        # LangGraph injects no argument that the caller passes.
+        injected = set(self.func_accepts).difference(self.kwargs, input[1] if self.explode_args else ())
+        self.afunc = functools.partial(_run_node, bound, self, injected)
+    return await _invoke(self, input, *args, **kwargs)
 
 
 def install() -> None:
