@@ -198,3 +198,15 @@ async def test_an_at_most_once_output_function_is_refused_only_if_its_agent_star
     with pytest.raises(flotilla.RunFailed, match="cannot start over") if second == first else contextlib.nullcontext():
         await result_of(output(outer), "delegate")
     assert len(effects) == len({first, second})
+
+
+async def test_an_output_that_is_part_of_the_context_stays_that_object():
+    async def pick(ctx: RunContext[Box[list[Tally]]]) -> Tally:
+        return ctx.deps.item[1]
+
+    async def ask(script):
+        (await agent.run(script, deps=(box := Box([Tally(), Tally()])))).output.tries += 1
+        return [each.tries for each in box.item]
+
+    agent = shop(output_type=pick)
+    assert await result_of(ask, "final_result") == [0, 1]

@@ -110,11 +110,12 @@ async def test_a_running_tool_finishes_in_an_inner_group(code):
 async def test_the_timeout_of_one_agent_in_a_failed_map_does_not_interrupt_another():
     async def work():
         async with asyncio.TaskGroup() as group:
-            group.create_task(SHOPS["openai-agents"](till.pay)("A1"))
+            group.create_task(asks[0]("A1"))
             async with asyncio.timeout(600):
-                await SHOPS["openai-agents"](limited.pay)("A1")
+                await asks[1]("A1")
 
     till, limited = Till(), Till()
+    asks = [SHOPS["openai-agents"](each.pay) for each in (till, limited)]
     async with started(lambda _: in_map(work)) as run:
         await limited.began.wait()
         await end_sibling(run, till, "fail")

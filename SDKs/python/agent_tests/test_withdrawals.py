@@ -8,7 +8,7 @@ import pytest
 import flotilla
 from flotilla import _attempts
 from flotilla.agents import ApprovalAnswer, ApprovalRequest, Text, ToolResult, answer, approval, events
-from shops import echo, events_of, evict, openai_shop, pydantic_shop, reason_for_pause
+from shops import echo, events_of, evict, openai_shop, pydantic_shop, reason_for_pause, started
 
 pytestmark = pytest.mark.flotilla
 
@@ -205,3 +205,13 @@ async def test_the_request_that_a_fork_shows_can_be_answered_before_its_replay(c
         assert await fork.result()
     # The wait that holds the fork back is a change of its code.
     caplog.clear()
+
+
+async def test_an_answer_that_is_no_boolean_denies_the_request():
+    async def ask(_):
+        return (await flotilla.agents.approval("refund")).reason
+
+    async with started(ask) as run:
+        (request,) = await events_of(run, flotilla.agents.ApprovalRequest, 1)
+        await run._session.request("POST", f"/v1/awakeables/{request.token}", {"value": "true"})
+        assert "not a boolean" in await run.result(timeout=30)

@@ -5,7 +5,16 @@ import copy
 import dataclasses
 import functools
 import inspect
-from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping, MutableSequence, MutableSet
+from collections.abc import (
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Mapping,
+    MutableMapping,
+    MutableSequence,
+    MutableSet,
+)
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -147,6 +156,10 @@ class Aliases:
     def at(self, path: str) -> object:
         """Returns the container that was at a path."""
         return self._objects.get(path)
+
+    def places(self) -> Iterable[tuple[str, object]]:
+        """Returns all containers with their paths."""
+        return self._objects.items()
 
     def identities(self, *, with_leaves: bool = False) -> set[int]:
         """Returns the IDs of the containers."""

@@ -15,7 +15,7 @@ from .._records import checkpoint, now, uuid
 from .._runs import Run
 from .._session import path
 from .._shield import shield
-from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut
+from ..errors import AlreadyCompleted, NotFound, Rejected, RunCancelled, TimedOut, UndecodableResult
 from ._agent_runs import enclosing_origin, noting, origin, proceed
 from ._context_locks import Access, access, edits_state, state_objects
 from ._decisions import decisions
@@ -131,6 +131,8 @@ async def _outcome(id: str, decision: Awakeable[bool]) -> ApprovalAnswer:
         approved = await decision.result()
     except Rejected as error:
         return ApprovalAnswer(id, False, error.failure.message if error.failure else DENIED)
+    except UndecodableResult:
+        return ApprovalAnswer(id, False, "The tool call was not approved, because the answer was not a boolean.")
     except TimedOut:
         return ApprovalAnswer(id, False, "The tool call was not approved in time.")
     return ApprovalAnswer(id, approved, "" if approved else DENIED)

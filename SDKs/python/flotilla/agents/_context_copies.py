@@ -284,6 +284,7 @@ class ContextCopy:
         except Unencodable as cause:
             remedy += f" ({cause})"
         remedy = remedy if self._is_copy else "use a dataclass whose fields have JSON, without infinity or NaN"
+        remedy = remedy if isinstance(name, str) else "the keys of a context must be strings"
         raise Unencodable(
             f"a tool has changed {name!r} of its context to a value that a replay cannot restore; "
             + ("that context counts as a client, so use a dataclass" if is_client(own) else remedy)

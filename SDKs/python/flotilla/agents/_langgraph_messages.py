@@ -64,6 +64,11 @@ def _is_message(value: object) -> bool:
     return isinstance(value, BaseMessage)
 
 
+def has_references(value: object) -> bool:
+    """Whether `with_references` handles a value."""
+    return _is_message(value) or is_conversation(value)
+
+
 def copied_messages(given: dict[str, Any]) -> dict[int, Any]:
     """Returns copies by the originals' identities, except of the messages that LangGraph has yet to give an ID."""
     copies = {id(each): copy.copy(each) for group in _groups(given).values() for each in group if each.id}
@@ -101,7 +106,7 @@ class Conversations:
         self._texts = {id(each): text_of(each) for _, messages in self._lists for each in messages}
         self._places = _places_in(_groups(given))
 
-    def are_carried(self, tool: str, result: object) -> bool:
+    def are_carried(self, caller: str, result: object) -> bool:
         """Whether a result has each change that the tool has made in place."""
         carried: list[object] = []
         # A reducer also takes a dict, a tuple or a text as a message.
@@ -117,7 +122,7 @@ class Conversations:
             if not is_extended and not any(isinstance(each, RemoveMessage) for each in carried):
                 if not after or not set(map(text_of, after)) <= texts:
                     return False
-                warn(f"tool '{tool}' has removed or moved messages in place, which their reducer may ignore")
+                warn(f"{caller} has removed or moved messages in place, which their reducer may ignore")
         return True
 
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
@@ -150,7 +155,7 @@ class Conversations:
         return result, {}
 
 
-def with_messages(tool: str, result: object, places: dict[str, Any], given: dict[str, Any]) -> Any:
+def with_messages(caller: str, result: object, places: dict[str, Any], given: dict[str, Any]) -> Any:
     """Undoes `with_references` with the present messages, by their IDs or else by their places."""
     groups = _groups(given)
     by_id = {each.id: each for group in groups.values() for each in group}
@@ -160,7 +165,7 @@ def with_messages(tool: str, result: object, places: dict[str, Any], given: dict
         group = groups.get(name, [])
         if len(group) != size and any(each.id not in places for each in group):
             required("a tool").doubt(
-                f"the recorded result of tool '{tool}' refers to a message that the state lacks, and the number of "
+                f"the recorded result of {caller} refers to a message that the state lacks, and the number of "
                 "messages of its type has changed; if you accept that, it refers to the one in that position"
             )
         return group[index] if index < len(group) and group[index].id not in places else None

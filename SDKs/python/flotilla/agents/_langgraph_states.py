@@ -54,7 +54,12 @@ class GivenState:
             self._seen = {path: edits_of(item) for path, item in self._members.items()}
         return self
 
-    def merge(self, tool: str, result: object, edits: list[Any], key: object, run: object) -> None:
+    @property
+    def given(self) -> dict[str, Any]:
+        """The graph's own objects."""
+        return self._given
+
+    def merge(self, caller: str, result: object, edits: list[Any], key: object, run: object) -> None:
         """Repeats the recorded edits, and makes the result carry the graph's own objects.
 
         `key` identifies the call across the runs of its node, and `run` is the current one.
@@ -63,6 +68,10 @@ class GivenState:
         self.take()
         first = self if first_run is run else first
         bases, updates, assigned = members_in(first.bases), _updates(result), list[object]()
+        # Members may share an object, so the merge of one may change another.
+        fresh = {
+            path for path, *_ in edits if path in bases and first is self and is_equal(self._members[path], bases[path])
+        }
         for path, place, name, moves, *apart in edits:
             if moves is None and path in self._given:
                 assign(self._given[path], name, updates[place][name])
@@ -74,13 +83,15 @@ class GivenState:
                 edit = Edit(key, run, own, content_of(own))
                 # A task resumes without the edits of other tasks, although its recorded value has them.
                 lacking = [] if first is self else edits_since(first._seen[path], edit.before)
-                base = own if lacking else bases[path]
+                base = own if lacking or path in fresh else bases[path]
                 note_edits(own, [*lacking, edit])
                 is_stale = first is self and not is_equal(own, base)
-                _merge_member(tool, name, Merge(self._aliases[path], moves, allows_equal=True), path, (base, own, new))
+                _merge_member(
+                    caller, name, Merge(self._aliases[path], moves, allows_equal=True), path, (base, own, new)
+                )
                 if is_stale:
                     warn(
-                        f"tool '{tool}' has edited the state without seeing a parallel edit of '{name}', and both are "
+                        f"{caller} has edited the state without seeing a parallel edit of '{name}', and both are "
                         "merged; if it checks that value, give it inline=True, or keep the value in the context"
                     )
             if not apart:
@@ -91,14 +102,14 @@ class GivenState:
                 update.shared = [*self._members.values(), *assigned]
 
 
-def _merge_member(tool: str, name: str, merge: Merge, path: str, sides: tuple[Any, Any, Any]) -> None:
+def _merge_member(caller: str, name: str, merge: Merge, path: str, sides: tuple[Any, Any, Any]) -> None:
     """`sides` has the base, the graph's own object, and the edited value."""
     try:
         plan = merge.plan(path, *sides)
     except WrongState:
         with noting():
             raise WrongState(
-                f"tool '{tool}' and parallel code have both changed '{name}' of the state in place, and "
+                f"{caller} and parallel code have both changed '{name}' of the state in place, and "
                 "the changes cannot be merged; give the tool inline=True, or keep that in the context"
             ) from None
     if (merged := plan()) is not sides[1]:
@@ -118,7 +129,7 @@ class StateCopies:
         self._held = {name: _parts(item) for name, item in self.copies.items() if has_members(item)}
         self._aliases = {path: Aliases({path: self._members[path]}) for path in self._encoded}
 
-    def check(self, tool: str, result: object) -> list[Any]:
+    def check(self, caller: str, result: object) -> list[Any]:
         """Refuses a change that the tool's result does not carry. Returns the edits for `GivenState.merge`."""
         updates = [item for each in _commands(result) for item in each._update_as_tuples()]
         names = {name for name, _ in updates}
@@ -132,16 +143,16 @@ class StateCopies:
                 for each in carried
             )
             # Nearly each update names the messages, for the tool's own one.
-            if not is_carried or (changed and not self._conversations.are_carried(tool, [result, updates])):
+            if not is_carried or (changed and not self._conversations.are_carried(caller, [result, updates])):
                 raise WrongState(
-                    f"tool '{tool}' or parallel code has changed the state in place; "
+                    f"{caller} or parallel code has changed the state in place; "
                     "return a Command with the update, or give the tool inline=True"
                 )
         # This is no error, because the object may be a service that outlives the run.
         for path, data in _unwatched(self.copies).items():
             if self._unwatched.get(path, data) != data:
-                warn(f"{path} has changed while tool '{tool}' ran, and a replay will lack that; give it inline=True")
-        return [*self._edits(tool, result), *self._assignments(result)]
+                warn(f"{path} has changed while {caller} ran, and a replay will lack that; give it inline=True")
+        return [*self._edits(caller, result), *self._assignments(result)]
 
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
         """Returns the result to record, and what `with_messages` needs."""
@@ -155,13 +166,13 @@ class StateCopies:
             for place, update in enumerate(_updates(result) if new else ()):
                 yield from ([argument, place, k, None] for k, v in new.items() if is_equal(update.get(k, MISSING), v))
 
-    def _edits(self, tool: str, result: object) -> Iterator[list[Any]]:
+    def _edits(self, caller: str, result: object) -> Iterator[list[Any]]:
         """An edited member is recorded apart if no update equals it, because later calls must see the edit."""
 
         def moves(path: str) -> object:
             return self._aliases[path].moves({path: self._members[path]})[path]
 
-        after = encoded_members({path: self._members[path] for path in self._encoded}) if _updates(result) else {}
+        after = encoded_members({path: self._members[path] for path in self._encoded}) if _commands(result) else {}
         changed, carried = {path: data for path, data in after.items() if data != self._encoded[path]}, set[str]()
         for place, update in enumerate(_updates(result) if changed else ()):
             for name, data in encoded_members({k: v for k, v in update.items() if not is_conversation(v)}).items():
@@ -181,7 +192,7 @@ class StateCopies:
                 if (plain := _restorable(self._members[path])) is not None:
                     yield [path, None, name or argument, moves(path), plain]
                 else:
-                    warn(f"tool '{tool}' has edited {path} in place, and parallel calls lack that; return that object")
+                    warn(f"{caller} has edited {path} in place, and parallel calls lack that; return that object")
 
 
 def _restorable(value: object) -> object:

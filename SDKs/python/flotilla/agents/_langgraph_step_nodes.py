@@ -21,10 +21,11 @@ from ._calls import seeing_originals
 from ._errors import CallFailed, restore, without_inputs
 from ._events import has_large_number
 from ._langgraph_configs import ConfigCopies, discard, is_for_graph
-from ._langgraph_messages import with_messages
+from ._langgraph_messages import has_references, with_messages
 from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_node
 from ._langgraph_results import dump, load
 from ._langgraph_states import GivenState, StateCopies, has_members
+from ._links import links_in, with_links
 
 #: Has the node's name in a recorded result. One from before the import of the adapter lacks it.
 _KEY = "flotilla.node"
@@ -152,20 +153,23 @@ class _NodeCall:
     def _recorded(self, result: object, copies: StateCopies) -> Any:
         name, commands = self._step.name, _as_commands(result)
         try:
-            edits = copies.check(name, commands)
+            edits = copies.check(f"step '{name}'", commands)
         except WrongState:
             raise WrongState(f"step '{name}' has changed its input in place, and its result lacks that") from None
         commands, places = copies.with_references(commands)
         recorded = {_KEY: self._place} | _dump(name, commands.update if isinstance(commands, _Update) else commands)
-        return recorded | {key: item for key, item in {"edits": edits, "places": places}.items() if item}
+        details = {"edits": edits, "places": places, "links": links_in(result, copies.copies, has_references)}
+        return recorded | {key: item for key, item in details.items() if item}
 
     def _restored(self, recorded: dict[str, Any]) -> Any:
-        name, commands = self._step.name, _as_commands(recorded["update"] if "update" in recorded else load(recorded))
+        name = f"step '{self._step.name}'"
+        commands = _as_commands(recorded["update"] if "update" in recorded else load(recorded))
         if places := recorded.get("places"):
             commands = with_messages(name, commands, places, self._state.bases)
         if edits := recorded.get("edits"):
             self._state.merge(name, commands, edits, object(), (config := running_node.get()) and run_of(config))
-        return commands.update if isinstance(commands, _Update) else commands
+        result = commands.update if isinstance(commands, _Update) else commands
+        return with_links(result, recorded.get("links", {}), self._state.given, has_references)
 
 
 async def _run_node(bound: Any, node: RunnableCallable, injected: set[str], /, *args: Any, **kwargs: Any) -> Any:

@@ -255,9 +255,9 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 return outcome
             loaded = load(deepcopy(outcome))
             if places := outcome.get("places"):
-                loaded = with_messages(call.name, loaded, places, state.take().bases)
+                loaded = with_messages(f"tool '{call.name}'", loaded, places, state.take().bases)
             if edits := outcome.get("edits"):
-                state.merge(call.name, loaded, edits, run and (run.task_id, versioned), run)
+                state.merge(f"tool '{call.name}'", loaded, edits, run and (run.task_id, versioned), run)
             return loaded
 
         outer_place, outer_call, place = own_place.get(), direct_call.get(), 0
@@ -409,7 +409,7 @@ async def _call(
                     f"tool '{call.name}' interrupts or steers its graph, so it needs inline=True"
                 ) from None
             raise
-        edits = states.check(call.name, result)
+        edits = states.check(f"tool '{call.name}'", result)
         arguments.check(result)
         configs.check()
         result, places = states.with_references(result)

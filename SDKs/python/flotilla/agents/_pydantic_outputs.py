@@ -21,6 +21,7 @@ from ._aliases import copied, first_difference
 from ._approvals import denial
 from ._calls import Options, call_tool, check_plain_call, refuse
 from ._events import ToolCall
+from ._links import links_in, with_links
 from ._pydantic_steps import ToolUsage, is_def
 from ._replay import digest
 from ._set_fields import lost_set_fields, with_set_fields
@@ -106,7 +107,8 @@ async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunCo
         processing.set(None)
         with recording_unit_side_effects() as effects:
             try:
-                outcome = _recorded(function, await call(current.for_step(ctx)))
+                outcome = _recorded(function, result := await call(own := current.for_step(ctx)))
+                outcome |= {"links": links} if (links := links_in(result, {"deps": own.deps})) else {}
             except ModelRetry as retry:
                 outcome = {"retry": retry.message}
         return outcome | ({"effects": durable.JSON_CODEC.dump(UnitSideEffects, effects)} if effects else {})
@@ -132,7 +134,7 @@ async def _as_step(function: object, ctx: RunContext[Any], call: Callable[[RunCo
     if "retry" in outcome:
         raise ModelRetry(outcome["retry"])
     try:
-        return _restored(function, outcome)
+        return with_links(_restored(function, outcome), outcome.get("links", {}), {"deps": ctx.deps})
     except (ValueError, TypeError, NameError) as error:
         refuse(f"the recorded result of output function '{name}' does not fit its class: {error}")
 

@@ -11,7 +11,7 @@ function add(className, textContent, parent = log, tag = "div") {
   return parent.appendChild(Object.assign(document.createElement(tag), { className, textContent }));
 }
 
-// Each request is safe to repeat, so it waits for the server to come back.
+// A repeated request has no second effect, so it waits for the server to come back.
 async function put(path, body) {
   const request = { method: "PUT", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
   for (; ; await pause()) {
