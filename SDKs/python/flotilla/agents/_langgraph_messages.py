@@ -106,6 +106,10 @@ class Conversations:
         self._texts = {id(each): text_of(each) for _, messages in self._lists for each in messages}
         self._places = _places_in(_groups(given))
 
+    def are_moved(self) -> bool:
+        """Whether a list has lost a message, or has one in another place."""
+        return any([*map(id, after[: len(before)])] != [*map(id, before)] for after, before in self._lists)
+
     def are_carried(self, caller: str, result: object) -> bool:
         """Whether a result has each change that the tool has made in place."""
         carried: list[object] = []

@@ -18,7 +18,6 @@ from .._equal_values import SCALARS
 from ..errors import Unencodable, WrongState
 from ._agent_runs import noting
 from ._aliases import LISTS, Aliases, attributes_of, containers_of, copied, fill, is_mutable, parts_of
-from ._context_locks import edits_state
 from ._langgraph_edit_log import Edit, content_of, edits_of, edits_since, note_edits
 from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
 from ._members import assign, encoded_members, is_client, public_members
@@ -50,7 +49,7 @@ class GivenState:
         if not self._is_taken:
             self.bases = {name: _copy(item) for name, item in self._given.items()}
             self._members, self._is_taken = members_in(self._given), True
-            self._aliases = {path: Aliases({path: item}) for path, item in self._members.items()}
+            self._aliases = Aliases(self._members)
             self._seen = {path: edits_of(item) for path, item in self._members.items()}
         return self
 
@@ -86,9 +85,7 @@ class GivenState:
                 base = own if lacking or path in fresh else bases[path]
                 note_edits(own, [*lacking, edit])
                 is_stale = first is self and not is_equal(own, base)
-                _merge_member(
-                    caller, name, Merge(self._aliases[path], moves, allows_equal=True), path, (base, own, new)
-                )
+                _merge_member(caller, name, Merge(self._aliases, moves, allows_equal=True), path, (base, own, new))
                 if is_stale:
                     warn(
                         f"{caller} has edited the state without seeing a parallel edit of '{name}', and both are "
@@ -117,17 +114,18 @@ def _merge_member(caller: str, name: str, merge: Merge, path: str, sides: tuple[
 
 
 class StateCopies:
-    """The copies that one attempt gets."""
+    """The copies that one attempt gets. With `is_alone`, no parallel call needs to see its edits in its update."""
 
-    def __init__(self, given: GivenState) -> None:
+    def __init__(self, given: GivenState, is_alone: bool) -> None:
+        self._is_alone = is_alone
         messages = copied_messages(given.bases)
         self.copies = {name: _copy(item, messages) for name, item in given.bases.items()}
-        self._conversations = Conversations(self.copies)
+        self.conversations = Conversations(self.copies)
         self._before = {name: _content(item) for name, item in self.copies.items()}
         self._unwatched, self._members = _unwatched(self.copies), members_in(self.copies)
         self._encoded = encoded_members(self._members)
         self._held = {name: _parts(item) for name, item in self.copies.items() if has_members(item)}
-        self._aliases = {path: Aliases({path: self._members[path]}) for path in self._encoded}
+        self._aliases = Aliases(self._members)
 
     def check(self, caller: str, result: object) -> list[Any]:
         """Refuses a change that the tool's result does not carry. Returns the edits for `GivenState.merge`."""
@@ -143,7 +141,7 @@ class StateCopies:
                 for each in carried
             )
             # Nearly each update names the messages, for the tool's own one.
-            if not is_carried or (changed and not self._conversations.are_carried(caller, [result, updates])):
+            if not is_carried or (changed and not self.conversations.are_carried(caller, [result, updates])):
                 raise WrongState(
                     f"{caller} or parallel code has changed the state in place; "
                     "return a Command with the update, or give the tool inline=True"
@@ -156,7 +154,7 @@ class StateCopies:
 
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
         """Returns the result to record, and what `with_messages` needs."""
-        return self._conversations.with_references(result) if _commands(result) else (result, {})
+        return self.conversations.with_references(result) if _commands(result) else (result, {})
 
     def _assignments(self, result: object) -> Iterator[list[Any]]:
         """Yields those to a whole state that the result carries. `_edits` has those to an argument without messages."""
@@ -169,20 +167,18 @@ class StateCopies:
     def _edits(self, caller: str, result: object) -> Iterator[list[Any]]:
         """An edited member is recorded apart if no update equals it, because later calls must see the edit."""
 
-        def moves(path: str) -> object:
-            return self._aliases[path].moves({path: self._members[path]})[path]
-
         after = encoded_members({path: self._members[path] for path in self._encoded}) if _commands(result) else {}
         changed, carried = {path: data for path, data in after.items() if data != self._encoded[path]}, set[str]()
+        moves = self._aliases.moves({path: self._members[path] for path in changed}) if changed else {}
         for place, update in enumerate(_updates(result) if changed else ()):
             for name, data in encoded_members({k: v for k, v in update.items() if not is_conversation(v)}).items():
                 for path, own in ((each, self._members[each]) for each in changed):
                     is_named = path.partition(".")[2] in ("", name)
                     if is_named and changed[path] == data and type(update[name]) is type(own):
                         carried.add(path)
-                        # Calls that run one at a time need no shared update, and a copy must not get later edits.
-                        is_apart = update[name] is not own and edits_state.get()
-                        yield [path, place, name, moves(path), *[None] * is_apart]
+                        # A copy must not get later edits.
+                        is_apart = update[name] is not own and self._is_alone
+                        yield [path, place, name, moves[path], *[None] * is_apart]
                         break
         holders = {each.partition(".")[0] for each in carried}
         others = [each for each in changed if each not in carried | holders and each.partition(".")[0] not in carried]
@@ -190,7 +186,7 @@ class StateCopies:
             argument, _, name = path.partition(".")
             if not name or argument not in others:
                 if (plain := _restorable(self._members[path])) is not None:
-                    yield [path, None, name or argument, moves(path), plain]
+                    yield [path, None, name or argument, moves[path], plain]
                 else:
                     warn(f"{caller} has edited {path} in place, and parallel calls lack that; return that object")
 

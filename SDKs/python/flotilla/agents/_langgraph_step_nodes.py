@@ -124,7 +124,8 @@ class _NodeCall:
             configs.check()
             return self._recorded(value, copies)
 
-        copies, configs = StateCopies(self._state), ConfigCopies("return that in the state, or change it in a tool")
+        copies = StateCopies(self._state, is_alone=True)
+        configs = ConfigCopies("return that in the state, or change it in a tool")
         config = configs.copy(kwargs.get("config") if "config" in self._injected else None)
         injected = {"config": config, "runtime": config["configurable"].get(RUNTIME), "writer": discard}
         own = {
@@ -152,6 +153,11 @@ class _NodeCall:
 
     def _recorded(self, result: object, copies: StateCopies) -> Any:
         name, commands = self._step.name, _as_commands(result)
+        if copies.conversations.are_moved():
+            raise WrongState(
+                f"step '{name}' has inserted, moved or removed messages in place, which their reducer would ignore; "
+                "build a new list, or return a RemoveMessage"
+            )
         try:
             edits = copies.check(f"step '{name}'", commands)
         except WrongState:

@@ -35,7 +35,7 @@ from ._calls import (
 )
 from ._connections import guard_connections
 from ._context import own_context
-from ._context_locks import state_objects
+from ._context_locks import edits_state, state_objects
 from ._decisions import decisions
 from ._equal_requests import place_of
 from ._events import ApprovalAnswer, ToolCall, with_sorted_sets, without_iterators
@@ -388,7 +388,7 @@ async def _call(
         return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))
 
     async def invoke() -> Any:
-        given, own, states = input, own_context.get(), StateCopies(state)
+        given, own, states = input, own_context.get(), StateCopies(state, edits_state.get())
         arguments, configs = ArgumentCopies(call.name), ConfigCopies("use the tool's runtime", (context, own))
 
         def argument(name: str, item: Any) -> Any:
