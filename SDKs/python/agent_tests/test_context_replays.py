@@ -18,7 +18,7 @@ import test_pydantic_ai as typed
 from flotilla import _encoding, langgraph, openai_agents
 from flotilla.agents import ApprovalRequest, answer, approval
 from flotilla.agents._bases import undone
-from shops import deployed, events_of, evict, reason_for_pause
+from shops import deployed, events_of, evict, reason_for_pause, result_of
 
 pytestmark = pytest.mark.flotilla
 
@@ -265,3 +265,20 @@ async def test_a_run_pauses_if_a_deploy_renames_a_member_that_a_tool_has_changed
         await run.resume(accept=True)
         await run.result()
     caplog.clear()
+
+
+@dataclasses.dataclass
+class Prices:
+    total: float = 0.5
+    count: int = 0
+
+
+async def test_a_number_keeps_its_type_whatever_its_annotation():
+    async def pay(ctx: RunContext[Prices]) -> None:
+        ctx.deps.total, ctx.deps.count = 3, 2.0
+
+    async def ask(script):
+        await typed.shop(tools=[pay]).run(script, deps=(prices := Prices()))
+        return repr(prices)
+
+    assert await result_of(ask, "pay") == "Prices(total=3, count=2.0)"

@@ -41,7 +41,7 @@ from .agents._langgraph_nodes import once
 from .agents._langgraph_repeats import place_of_node
 from .agents._langgraph_sends import Branches
 from .agents._langgraph_streams import EMPTY, Tokens, as_chunk, is_hidden, node_answers, prepared
-from .agents._langgraph_tools import durable_tool, extended
+from .agents._langgraph_tools import durable_tool, extended, is_wrapped
 from .agents._model_requests import request_model, shaping_options
 from .agents._outputs import parsed
 from .agents._overrides import overrides_only_plain
@@ -110,6 +110,8 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
     """Returns a copy of a chat model whose requests are steps. Without `stream`, they emit no text."""
     if not isinstance(inner, BaseChatModel):
         raise TypeError(f"expected a chat model, not {type(inner).__name__}; wrap it before bind_tools and the like")
+    if is_wrapped(inner) and (retry, stream) == (MODEL_RETRY, True):
+        return inner
     guard_connections()
     base, options = type(inner), Options(for_model(retry))
 

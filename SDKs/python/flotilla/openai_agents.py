@@ -197,6 +197,10 @@ def model(
     With `require_finish_signal`, a stream that ends without a finish reason is retried.
     """
     guard_connections()
+    if isinstance(inner, _Model):
+        if (retry, stream, require_finish_signal) == (MODEL_RETRY, True, True):
+            return inner
+        inner = inner._given
     return _Model(inner, Options(for_model(retry, agents.AgentsException)), stream, require_finish_signal)
 
 
@@ -458,6 +462,8 @@ def session(inner: agents.Session | Callable[[], agents.Session], /) -> agents.S
     """Returns a session whose reads and writes are steps. In a workflow, pass a function that opens the session."""
     with allow_io():
         opened = inner() if callable(inner) else inner
+    if type(opened) is DurableSession:
+        return opened
     stored = getattr(opened, "underlying_session", opened)
     is_in_memory = getattr(stored, "_is_memory_db", False) or getattr(stored, "db_path", None) == ":memory:"
     if (url := getattr(getattr(stored, "_engine", None), "url", None)) and url.drivername.startswith("sqlite"):

@@ -45,9 +45,11 @@ def _moved_keys(before: dict[Any, Any], after: dict[Any, Any]) -> list[Any]:
 
 
 def _is_same(back: object, value: object, kept: set[int]) -> bool:
-    """An enum may equal its plain value."""
-    enums = [sum(isinstance(part, Enum) for _, part in walk(each)) for each in (back, value)]
-    return behaves_alike(value, back, kept) and enums[0] >= enums[1]
+    """An enum may equal its plain value, and an integer a float."""
+    parts = [[part for _, part in walk(each)] for each in (back, value)]
+    enums = [sum(isinstance(part, Enum) for part in each) for each in parts]
+    floats = [sum(type(part) is float for part in each) for each in parts]
+    return behaves_alike(value, back, kept) and enums[0] >= enums[1] and floats[0] == floats[1]
 
 
 class _LostAttributeError(Unencodable):

@@ -93,7 +93,7 @@ class GivenState:
                     )
             if not apart:
                 updates[place][name] = own
-        for each in _commands(result):
+        for each in commands_in(result):
             if isinstance(each.update, dict):
                 object.__setattr__(each, "update", update := _SharingUpdate(each.update))
                 update.shared = [*self._members.values(), *assigned]
@@ -129,7 +129,7 @@ class StateCopies:
 
     def check(self, caller: str, result: object) -> list[Any]:
         """Refuses a change that the tool's result does not carry. Returns the edits for `GivenState.merge`."""
-        updates = [item for each in _commands(result) for item in each._update_as_tuples()]
+        updates = [item for each in commands_in(result) for item in each._update_as_tuples()]
         names = {name for name, _ in updates}
         carried = [_content(value) for _, value in updates]
         for argument, before in self._before.items():
@@ -154,7 +154,7 @@ class StateCopies:
 
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
         """Returns the result to record, and what `with_messages` needs."""
-        return self.conversations.with_references(result) if _commands(result) else (result, {})
+        return self.conversations.with_references(result) if commands_in(result) else (result, {})
 
     def _assignments(self, result: object) -> Iterator[list[Any]]:
         """Yields those to a whole state that the result carries. `_edits` has those to an argument without messages."""
@@ -167,7 +167,7 @@ class StateCopies:
     def _edits(self, caller: str, result: object) -> Iterator[list[Any]]:
         """An edited member is recorded apart if no update equals it, because later calls must see the edit."""
 
-        after = encoded_members({path: self._members[path] for path in self._encoded}) if _commands(result) else {}
+        after = encoded_members({path: self._members[path] for path in self._encoded}) if commands_in(result) else {}
         changed, carried = {path: data for path, data in after.items() if data != self._encoded[path]}, set[str]()
         moves = self._aliases.moves({path: self._members[path] for path in changed}) if changed else {}
         for place, update in enumerate(_updates(result) if changed else ()):
@@ -203,12 +203,13 @@ def has_members(state: object) -> bool:
     return parts_of(state) is not None and is_mutable(state) and not isinstance(state, (*LISTS, set))
 
 
-def _commands(result: object) -> list[Command[Any]]:
+def commands_in(result: object) -> list[Command[Any]]:
+    """Returns those of a tool's or a node's result."""
     return [each for each in (result if isinstance(result, list) else [result]) if isinstance(each, Command)]
 
 
 def _updates(result: object) -> list[dict[str, Any]]:
-    return [each.update for each in _commands(result) if isinstance(each.update, dict)]
+    return [each.update for each in commands_in(result) if isinstance(each.update, dict)]
 
 
 def _copy(state: object, copies: dict[int, Any] | None = None) -> Any:

@@ -22,9 +22,10 @@ from ._errors import CallFailed, restore, without_inputs
 from ._events import has_large_number
 from ._langgraph_configs import ConfigCopies, discard, is_for_graph
 from ._langgraph_messages import has_references, with_messages
+from ._langgraph_renames import channels, check_names, check_step, names_in
 from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_node
 from ._langgraph_results import dump, load
-from ._langgraph_states import GivenState, StateCopies, has_members
+from ._langgraph_states import GivenState, StateCopies, commands_in, has_members
 from ._links import links_in, with_links
 
 #: Has the node's name in a recorded result. One from before the import of the adapter lacks it.
@@ -53,8 +54,7 @@ def _dump(name: str, result: object) -> Any:
 
 def _as_commands(result: object) -> Any:
     """Gives any update the form in which a tool returns one."""
-    has_command = any(isinstance(each, Command) for each in (result if isinstance(result, list) else [result]))
-    return result if has_command else _Update(update=result)
+    return result if commands_in(result) else _Update(update=result)
 
 
 def _is_disposable(node: RunnableCallable, input: object) -> bool:
@@ -72,9 +72,12 @@ class _NodeCall:
         self._step, self._state, self._injected = step, GivenState(given).take(), injected
         #: Several nodes may share a function, and differ in its object.
         self._place = place_of_node(running_node.get() or {}, str(node.name))
+        #: The result of a `@task` goes to its caller, and not to the graph.
+        self._channels, self._is_task = channels(), node.explode_args
         self._is_disposable = _is_disposable(node, next(iter(given.values()), None))
 
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
+        await check_step(self._step.name, self._channels)
         try:
             recorded = await self._recording_step()(*args, **kwargs)
         except (StepFailed, CallFailed) as failure:
@@ -162,13 +165,16 @@ class _NodeCall:
             edits = copies.check(f"step '{name}'", commands)
         except WrongState:
             raise WrongState(f"step '{name}' has changed its input in place, and its result lacks that") from None
+        names = {*names_in(result, self._channels), *names_in(commands, self._channels)}
         commands, places = copies.with_references(commands)
         recorded = {_KEY: self._place} | _dump(name, commands.update if isinstance(commands, _Update) else commands)
         details = {"edits": edits, "places": places, "links": links_in(result, copies.copies, has_references)}
+        details["names"] = [] if self._is_task else sorted(names)
         return recorded | {key: item for key, item in details.items() if item}
 
     def _restored(self, recorded: dict[str, Any]) -> Any:
         name = f"step '{self._step.name}'"
+        check_names(name, recorded.get("names", ()), self._channels)
         commands = _as_commands(recorded["update"] if "update" in recorded else load(recorded))
         if places := recorded.get("places"):
             commands = with_messages(name, commands, places, self._state.bases)

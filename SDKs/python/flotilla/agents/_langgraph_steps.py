@@ -56,7 +56,7 @@ async def guard_step(step: Step[..., Any], start: Callable[[], Awaitable[Any]]) 
         with noting():
             raise WrongState(
                 f"a node runs again, and would repeat at-most-once step '{step.name}'; "
-                "call that in a node of its own, or in a @task before an interrupt"
+                "give it a node without a timeout that does nothing else, or call it in a @task before an interrupt"
             )
     check_start(config, step.name, step.name, "step")
     runs.append(run)

@@ -47,10 +47,11 @@ from ._langgraph_configs import CHECKPOINTER, INTERNAL, ConfigCopies, discard, i
 from ._langgraph_inputs import inputs_of
 from ._langgraph_messages import conversations, with_messages
 from ._langgraph_nodes import once
+from ._langgraph_renames import channels, check_names, names_in
 from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
 from ._langgraph_state_edits import may_edit
-from ._langgraph_states import GivenState, StateCopies, has_members, members_in
+from ._langgraph_states import GivenState, StateCopies, commands_in, has_members, members_in
 from ._langgraph_streams import is_hidden
 from ._langgraph_surroundings import Surroundings
 from ._mcp_errors import check_answered
@@ -66,6 +67,11 @@ from ._writers import access_of, tool_finders
 _MCP = ("langchain.mcp", "langchain_mcp_adapters")
 #: pydantic leaves an attribute with such a name on the class.
 _WRAPPED = "__flotilla_wrapped__"
+
+
+def is_wrapped(inner: object) -> bool:
+    """Whether `extended` has made a model or a tool."""
+    return hasattr(type(inner), _WRAPPED)
 
 
 def extended(inner: Any, kind: str, *methods: Callable[..., Any]) -> Any:
@@ -127,7 +133,7 @@ def _checking_answers(call: Any, name: str, options: Options) -> Any:
 def durable_tool(options: Options, needs_approval: bool, timeout: Duration | None, inner: Any) -> Any:
     guard_connections()
     inner = inner if isinstance(inner, BaseTool) else tools.tool(inner)
-    if hasattr(type(inner), _WRAPPED):
+    if is_wrapped(inner):
         check_no_options(inner.name, options, needs_approval, timeout)
         # The assignment restores the mark that a copy with other metadata lacks.
         inner.metadata = inner.metadata
@@ -253,6 +259,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 inputs.has_finished = True
             if options.inline:
                 return outcome
+            if names := outcome.get("names"):
+                check_names(f"tool '{call.name}'", names, channels())
             loaded = load(deepcopy(outcome))
             if places := outcome.get("places"):
                 loaded = with_messages(f"tool '{call.name}'", loaded, places, state.take().bases)
@@ -387,6 +395,8 @@ async def _call(
         body = functools.partial(execute, input, config=config)
         return await call_tool(call, body, options, shown_of, context, waits=(GraphBubbleUp,))
 
+    known = channels()
+
     async def invoke() -> Any:
         given, own, states = input, own_context.get(), StateCopies(state, edits_state.get())
         arguments, configs = ArgumentCopies(call.name), ConfigCopies("use the tool's runtime", (context, own))
@@ -412,8 +422,10 @@ async def _call(
         edits = states.check(f"tool '{call.name}'", result)
         arguments.check(result)
         configs.check()
+        names = names_in(commands_in(result), known)
         result, places = states.with_references(result)
-        return dump(result) | {name: item for name, item in {"edits": edits, "places": places}.items() if item}
+        details = {"edits": edits, "places": places, "names": names}
+        return dump(result) | {name: item for name, item in details.items() if item}
 
     return await call_tool(
         call,

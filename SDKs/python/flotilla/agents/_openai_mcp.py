@@ -24,7 +24,7 @@ from ._retries import MODEL_RETRY, for_model, is_transient
 
 S = TypeVar("S", bound=MCPServer)
 
-#: The attribute that marks a wrapped server.
+#: The attribute that has the options of a wrapped server.
 DURABLE = "_flotilla_is_durable"
 
 #: A missing resource, an unknown method and invalid parameters.
@@ -82,6 +82,13 @@ def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool =
     if at_most_once and getattr(server, "max_retry_attempts", 0) != 0:
         raise InvalidInput("an at-most-once MCP server must not repeat calls itself; set max_retry_attempts=0")
     call_plainly, options = server.call_tool, Options(retry, at_most_once, stream=stream)
+    if vars(server).setdefault(DURABLE, options) is not options:
+        if vars(server)[DURABLE] == options:
+            return server
+        raise InvalidInput(
+            f"MCP server '{server.name}' is wrapped already with other options; "
+            "wrap it once, or give each agent a server of its own"
+        )
     if retry is not None:
         options = dataclasses.replace(options, retry=dataclasses.replace(retry, retry_if=_unless_answered(retry)))
 
@@ -119,5 +126,5 @@ def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool =
         "read_resource": types.ReadResourceResult,
     }
     vars(server).update({name: _recorded(server, name, kind) for name, kind in reads.items() if hasattr(server, name)})
-    vars(server).update({"call_tool": call, DURABLE: True})
+    vars(server).update(call_tool=call)
     return server

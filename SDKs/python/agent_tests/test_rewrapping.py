@@ -1,0 +1,34 @@
+"""Code may wrap one object in each run, and a replay does so again."""
+
+import sys
+
+import agents
+import pytest
+from agents.mcp import MCPServerStdio
+from langchain_openai import ChatOpenAI
+
+import flotilla
+from flotilla import langgraph, openai_agents
+
+
+def test_a_server_gets_one_wrapper_with_one_set_of_options():
+    server = MCPServerStdio({"command": sys.executable})
+    call = openai_agents.mcp_server(server, stream=False).call_tool
+    assert openai_agents.mcp_server(server, stream=False).call_tool is call
+    with pytest.raises(flotilla.InvalidInput, match="wrapped already"):
+        openai_agents.mcp_server(server)
+
+
+@pytest.mark.parametrize(
+    "wrap", [lambda: (openai_agents.model, "mock"), lambda: (langgraph.model, ChatOpenAI(model="mock"))]
+)
+def test_a_model_keeps_its_wrapper_and_its_options(wrap):
+    model, inner = wrap()
+    hidden = model(inner, stream=False)
+    assert model(hidden) is hidden
+
+
+def test_a_session_keeps_its_wrapper():
+    session = openai_agents.session(agents.SQLiteSession("ann"))
+    assert openai_agents.session(session) is session
+    session.close()
