@@ -6,7 +6,7 @@ import pydantic
 import pytest
 from langchain_core.messages import ToolMessage
 from langgraph.func import task
-from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.graph import END, START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode, ToolRuntime
 from langgraph.types import Command, Send
 
@@ -56,7 +56,31 @@ def with_tool(key):
     return sequence(schema, lambda state: {"messages": [call]}, ToolNode([redeem]))
 
 
-@pytest.mark.parametrize("build", [with_update, with_model, with_goto, with_router, with_tool])
+def with_tuple(key):
+    step = flotilla.step(lambda state: (Command(), {key: 20}), name="redeem")
+    return sequence(TypedDict("State", {key: int}), step)
+
+
+def caller_of(step):
+    async def call(state):
+        return await step(state)
+
+    return call
+
+
+def with_called_step(key):
+    return sequence(TypedDict("State", {key: int}), caller_of(flotilla.step(lambda state: {key: 20}, name="redeem")))
+
+
+def with_send(key):
+    router = flotilla.step(lambda state: [Send("apply", {key: 20})], name="route")
+    builder = sequence(TypedDict("State", {key: int}), nothing).add_node("apply", nothing)
+    return builder.add_conditional_edges("0", router)
+
+
+@pytest.mark.parametrize(
+    "build", [with_update, with_model, with_goto, with_router, with_tool, with_tuple, with_called_step, with_send]
+)
 async def test_a_run_pauses_if_its_graph_lacks_a_key_or_a_node_that_a_record_names(build):
     async with deployment(build, "discount", "percent") as run:
         assert "names 'discount', which its graph lacks" in await reason_for_pause(run)
@@ -70,6 +94,31 @@ async def test_a_key_that_the_graph_has_always_ignored_is_no_rename():
         assert await run.result(timeout=30) == []
 
 
+async def test_a_node_may_move_a_recorded_value_to_its_new_key():
+    redeem = flotilla.step(lambda state: {"discount": 20}, name="redeem")
+
+    def build(key):
+        async def node(state):
+            return {key: (await redeem(1))["discount"]}
+
+        return sequence(TypedDict("State", {key: int}), node)
+
+    async with deployment(build, "discount", "percent") as run:
+        assert await run.result(timeout=30) == []
+
+
+async def test_a_graph_may_ignore_the_keys_of_an_earlier_one():
+    async def body(settings, wait):
+        state = {"first": 1, "second": 2}
+        builders = [sequence(TypedDict("State", {key: int}), nothing) for key in state]
+        results = [await each.compile().ainvoke(state) for each in builders]
+        await wait()
+        return results
+
+    async with deployed({}, {}, body) as run:
+        assert await run.result(timeout=30) == [{"first": 1}, {"second": 2}]
+
+
 @pytest.fixture
 def ledger():
     return []
@@ -80,25 +129,100 @@ def step_named(ledger):
     return lambda name: flotilla.step(lambda state: ledger.append(name), name=name)
 
 
-@pytest.mark.parametrize("renamed", ["function", "node and function", "task"])
-async def test_a_run_pauses_before_it_repeats_a_renamed_step(renamed, ledger, step_named):
-    def build(name):
-        async def caller(state):
-            await task(step_named(name))(1)
+@pytest.fixture
+def graph_of(step_named):
+    """Takes nodes such as `charge`, or `node:step`. A slash separates them from those of a subgraph at the end."""
 
-        node = name if renamed == "node and function" else "node"
-        return StateGraph(dict).add_node(node, caller if renamed == "task" else step_named(name)).add_edge(START, node)
+    def build(text):
+        own, _, inner = text.partition("/")
+        nodes = [(each.partition(":")[0], step_named(each.rpartition(":")[2])) for each in own.split()]
+        if inner:
+            name, _, inner = inner.partition(" ")
+            nodes.append((name, build(inner).compile()))
+        return StateGraph(dict).add_sequence(nodes).add_edge(START, nodes[0][0])
 
-    async with deployment(build, "redeem", "redeem_coupon") as run:
+    return build
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("node:redeem", "node:redeem_coupon"),
+        ("redeem", "redeem_coupon"),
+        ("redeem ship", "audit redeem:redeem_coupon ship"),
+        ("/billing redeem", "/payment redeem_coupon"),
+    ],
+)
+async def test_a_run_pauses_before_it_repeats_a_renamed_step(before, after, ledger, graph_of):
+    async with deployment(graph_of, before, after) as run:
         assert "name='redeem'" in await reason_for_pause(run)
-    assert ledger == ["redeem"]
+    assert ledger.count("redeem") == 1 and "redeem_coupon" not in ledger
 
 
-async def test_a_deploy_may_add_a_node_before_a_recorded_one(ledger, step_named, caplog):
-    def build(names):
-        return StateGraph(dict).add_sequence([(each, step_named(each)) for each in names]).add_edge(START, names[0])
+@pytest.mark.parametrize("shape", ["nodes", "router", "two graphs", "tasks"])
+async def test_a_deploy_may_add_a_step_before_a_recorded_one(shape, ledger, graph_of, step_named, caplog):
+    async def body(settings, wait):
+        first = f"{settings['added']} redeem"
 
-    async with deployment(build, ["redeem", "charge"], ["audit", "redeem", "charge"]) as run:
+        async def caller(state):
+            for name in [*first.split(), "charge"]:
+                await task(step_named(name))(1)
+
+        builders = {
+            "nodes": [graph_of(f"{first} charge")],
+            "router": [graph_of(first).add_conditional_edges("redeem", router)],
+            "two graphs": [graph_of(first), graph_of("charge")],
+            "tasks": [sequence(dict, caller)],
+        }
+        for builder in builders[shape]:
+            await builder.compile().ainvoke({})
+        await wait()
+        return []
+
+    router = flotilla.step(lambda state: ledger.append("charge") or END, name="charge")
+    async with deployed({"added": ""}, {"added": "audit"}, body) as run:
         await run.result(timeout=30)
     assert ledger == ["redeem", "charge", "audit"]
     caplog.clear()
+
+
+async def test_a_path_map_may_lead_a_recorded_label_to_another_node():
+    def build(target):
+        router = flotilla.step(lambda state: "refund", name="route")
+        return sequence(dict, nothing).add_node(target, nothing).add_conditional_edges("0", router, {"refund": target})
+
+    async with deployment(build, "refund", "issue_refund") as run:
+        assert await run.result(timeout=30) == []
+
+
+async def test_the_function_of_a_router_may_be_renamed_if_its_step_keeps_its_name(caplog):
+    def build(name):
+        def route(state):
+            return END
+
+        route.__name__ = name
+        return sequence(dict, nothing).add_conditional_edges("0", flotilla.step(route, name="route"))
+
+    async with deployment(build, "route", "choose") as run:
+        assert await run.result(timeout=30) == []
+
+
+@pytest.mark.parametrize("place", ["in a node", "outside the graph"])
+async def test_a_step_that_is_no_longer_a_node_returns_its_recorded_update(place):
+    price = flotilla.step(lambda state: {"cents": 70}, name="price")
+
+    async def body(settings, wait):
+        builder = sequence(TypedDict("State", {"cents": int}), settings["wrap"](price))
+        call = price if settings["place"] == "outside the graph" else builder.compile().ainvoke
+        state = await call({"cents": 100})
+        await wait()
+        return [state]
+
+    async with deployed({"wrap": lambda step: step, "place": ""}, {"wrap": caller_of, "place": place}, body) as run:
+        assert await run.result(timeout=30) == [{"cents": 70}]
+
+
+async def test_a_run_pauses_if_a_step_that_is_no_longer_a_node_has_recorded_more_than_json():
+    price = flotilla.step(lambda state: Command(update={"cents": 70}), name="price")
+    async with deployment(lambda wrap: sequence(dict, wrap(price)), lambda step: step, caller_of) as run:
+        assert "step 'price' was recorded as a node" in await reason_for_pause(run)

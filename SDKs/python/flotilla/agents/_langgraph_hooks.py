@@ -39,6 +39,7 @@ from . import (
     _langgraph_chains,
     _langgraph_numbers,
     _langgraph_refusals,
+    _langgraph_renames,
     _langgraph_sends,
     _langgraph_step_nodes,
     _langgraph_steps,
@@ -58,12 +59,12 @@ from ._langgraph_repeats import (
     RUNTIME,
     SCRATCHPAD,
     failed_tasks,
-    graph_names,
     interrupted_tasks,
     node_input,
     node_of,
     outer_nodes,
     run_of,
+    running_graphs,
     running_node,
 )
 from ._langgraph_retries import prepare_retry, run_attempts, run_timed, should_retry_on, sleep
@@ -73,7 +74,6 @@ from ._request_sequences import check_last_request
 
 #: The key in the metadata of wrapped models and tools.
 DURABLE = "flotilla_durable"
-_UNNAMED = "LangGraph"
 
 
 class _Guard(BaseCallbackHandler):
@@ -211,6 +211,8 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
             await interrupt_ids().record_answers(thread_of(self.config), answers)
     if in_workflow():
         await record_seed()
+        for graph in running_graphs.get()[-1:]:
+            await _langgraph_renames.record_keys(graph)
         if self.checkpointer and not self.is_nested:
             await _enter_thread(self.checkpointer, self.checkpoint_config, self.input)
         # A workflow closes an abandoned stream only at its end, which is too late to save the thread.
@@ -319,24 +321,24 @@ async def _record_stops() -> None:
 
 
 def _as_streamed_agent_run(method: Any) -> Any:
-    async def parts(inner: Any, name: str, input: object, context: object, draw: Any) -> AsyncIterator[Any]:
-        before, caller, names = outer_nodes.get(), node_of(ensure_config()), graph_names.get()
+    async def parts(inner: Any, graph: Any, input: object, context: object, draw: Any) -> AsyncIterator[Any]:
+        before, caller, graphs = outer_nodes.get(), node_of(ensure_config()), running_graphs.get()
         async with (run := AgentRun()).ending(), contextlib.aclosing(inner):
             with run.entered():
-                endings().begin(name, input, context, is_graph=True)
+                endings().begin(graph.get_name(), input, context, is_graph=True)
             next_number.set(draw())
             while True:
                 # A generator shares its reader's context, and the reader's own calls are no part of the run.
                 with run.entered():
                     outer_nodes.set((*before, caller) if run_of(caller) else before)
-                    graph_names.set(names if name == _UNNAMED else (*names, name))
+                    running_graphs.set((*graphs, graph))
                     try:
                         part = await anext(inner)
                     except StopAsyncIteration:
                         break
                     finally:
                         outer_nodes.set(before)
-                        graph_names.set(names)
+                        running_graphs.set(graphs)
                 await _record_stops()
                 yield part
             await _record_stops()
@@ -350,7 +352,7 @@ def _as_streamed_agent_run(method: Any) -> Any:
         thread = str(((config or {}).get("configurable") or {}).get("thread_id"))
         given = thread if input is None or isinstance(input, Command) else input
         draw = functools.partial(number_of_graph, graph, input, config)
-        return parts(inner, graph.get_name(), given, kwargs.get("context"), draw)
+        return parts(inner, graph, given, kwargs.get("context"), draw)
 
     return stream
 
@@ -399,6 +401,7 @@ def install() -> None:
     _langgraph_chains.install()
     _langgraph_numbers.install()
     _langgraph_refusals.install()
+    _langgraph_renames.install()
     _langgraph_sends.install()
     _langgraph_step_nodes.install()
     vars(_retry).update(_should_retry_on=should_retry_on, time=_Overlay(time, monotonic=_monotonic, time=_time))

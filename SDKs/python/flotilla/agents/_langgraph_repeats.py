@@ -9,11 +9,12 @@ from ._replay import local
 
 RUNTIME = "__pregel_runtime"
 SCRATCHPAD = "__pregel_scratchpad"
+_UNNAMED = "LangGraph"
 
 #: The configs of the nodes that run the current graph, from the outermost.
 outer_nodes: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.outer_nodes", default=())
-#: The names of the graphs around the running code.
-graph_names: ContextVar[tuple[str, ...]] = ContextVar("flotilla.graph_names", default=())
+#: The graphs around the running code, from the outermost.
+running_graphs: ContextVar[tuple[Any, ...]] = ContextVar("flotilla.running_graphs", default=())
 #: The config of the running node.
 running_node: ContextVar[Any] = ContextVar("flotilla.running_node", default=None)
 #: The state that it has got.
@@ -34,7 +35,8 @@ def place_of_node(config: Any, *inner: str) -> str:
     """Names a config's node by its graphs and the nodes around it. That of each `create_agent` is called `model`."""
     path = str(config.get("metadata", {}).get("langgraph_checkpoint_ns", "")).split("|")
     nodes = [each.partition(":")[0] for each in path if ":" in each]
-    return "/".join(dict.fromkeys([*graph_names.get(), *nodes, *inner]))
+    graphs = [name for each in running_graphs.get() if (name := each.get_name()) != _UNNAMED]
+    return "/".join(dict.fromkeys([*graphs, *nodes, *inner]))
 
 
 def failed_tasks() -> set[str]:

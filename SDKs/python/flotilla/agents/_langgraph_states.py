@@ -89,7 +89,7 @@ class GivenState:
                 if is_stale:
                     warn(
                         f"{caller} has edited the state without seeing a parallel edit of '{name}', and both are "
-                        "merged; if it checks that value, give it inline=True, or keep the value in the context"
+                        f"merged; if it checks that value, {_remedy(caller)}"
                     )
             if not apart:
                 updates[place][name] = own
@@ -97,6 +97,13 @@ class GivenState:
             if isinstance(each.update, dict):
                 object.__setattr__(each, "update", update := _SharingUpdate(each.update))
                 update.shared = [*self._members.values(), *assigned]
+
+
+def _remedy(caller: str) -> str:
+    """Says how to avoid a parallel edit."""
+    if caller.startswith("step "):
+        return "edit that in a node that is no step, or let a reducer join the updates"
+    return "give the tool inline=True, or keep that in the context"
 
 
 def _merge_member(caller: str, name: str, merge: Merge, path: str, sides: tuple[Any, Any, Any]) -> None:
@@ -107,7 +114,7 @@ def _merge_member(caller: str, name: str, merge: Merge, path: str, sides: tuple[
         with noting():
             raise WrongState(
                 f"{caller} and parallel code have both changed '{name}' of the state in place, and "
-                "the changes cannot be merged; give the tool inline=True, or keep that in the context"
+                f"the changes cannot be merged; {_remedy(caller)}"
             ) from None
     if (merged := plan()) is not sides[1]:
         fill(sides[1], parts_of(merged) or {}, merged)

@@ -14,7 +14,7 @@ from langgraph.types import Command
 from .. import _error_classes, _failures
 from .._annotations import Annotation
 from .._encoding import encode
-from .._execution import in_workflow, required
+from .._execution import Execution, in_workflow, required
 from .._steps import Step
 from ..errors import FlotillaError, StepFailed, Unencodable, WrongState
 from ._calls import seeing_originals
@@ -22,23 +22,37 @@ from ._errors import CallFailed, restore, without_inputs
 from ._events import has_large_number
 from ._langgraph_configs import ConfigCopies, discard, is_for_graph
 from ._langgraph_messages import has_references, with_messages
-from ._langgraph_renames import channels, check_names, check_step, names_in
-from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_node
+from ._langgraph_renames import StepNames, bound_function, channels, check_names, names_in, names_of_route, routers_of
+from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_graphs, running_node
 from ._langgraph_results import dump, load
 from ._langgraph_states import GivenState, StateCopies, commands_in, has_members
 from ._links import links_in, with_links
+from ._replay import local
 
 #: Has the node's name in a recorded result. One from before the import of the adapter lacks it.
 _KEY = "flotilla.node"
+_START = f'{{"{_KEY}":'.encode()
 
 
 class _Update(Command[Any]):
     """Stands for a result that is no `Command`."""
 
 
-def is_node_result(payload: bytes) -> bool:
-    """Whether a step has recorded this as a node."""
-    return f'"{_KEY}":'.encode() in payload
+def is_node(step: Step[..., Any]) -> bool:
+    """Whether a step records a call by a graph."""
+    return hasattr(step.function, _KEY)
+
+
+async def as_plain_result(step: Step[..., Any], args: object, kwargs: object, payload: bytes) -> bytes:
+    """Follows each step, which may have been a node before a deploy."""
+    if not payload.startswith(_START) or is_node(step):
+        return payload
+    if (recorded := json.loads(payload)).keys() - {_KEY, "names"} != {"update"}:
+        await required("a step").pause_and_wait(
+            f"step '{step.name}' was recorded as a node or a task of a graph, and its result does not suit a plain "
+            "call; roll back and resume the run, or guard the change with 'patched'"
+        )
+    return encode(recorded["update"])
 
 
 def _dump(name: str, result: object) -> Any:
@@ -57,6 +71,13 @@ def _as_commands(result: object) -> Any:
     return result if commands_in(result) else _Update(update=result)
 
 
+def _uniform(result: object) -> object:
+    """A node may return commands in a tuple, and updates between them."""
+    if isinstance(result, list | tuple) and any(isinstance(each, Command) for each in result):
+        return [each if isinstance(each, Command) else Command(update=each) for each in result]
+    return result
+
+
 def _is_disposable(node: RunnableCallable, input: object) -> bool:
     """Whether LangGraph has built an input for this call alone, as it does from the members of a state."""
     with contextlib.suppress(KeyError, TypeError):
@@ -70,14 +91,17 @@ class _NodeCall:
 
     def __init__(self, step: Step[..., Any], node: RunnableCallable, given: dict[str, Any], injected: set[str]) -> None:
         self._step, self._state, self._injected = step, GivenState(given).take(), injected
+        routers = (each for graph in running_graphs.get()[-1:] for each in routers_of(graph))
+        self._router = next((each for each in routers if each.path is node), None)
         #: Several nodes may share a function, and differ in its object.
-        self._place = place_of_node(running_node.get() or {}, str(node.name))
+        self._place = place_of_node(running_node.get() or {}, step.name if self._router else str(node.name))
         #: The result of a `@task` goes to its caller, and not to the graph.
         self._channels, self._is_task = channels(), node.explode_args
         self._is_disposable = _is_disposable(node, next(iter(given.values()), None))
 
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
-        await check_step(self._step.name, self._channels)
+        if not self._is_task:
+            await local("step names", StepNames).check(self._step.name)
         try:
             recorded = await self._recording_step()(*args, **kwargs)
         except (StepFailed, CallFailed) as failure:
@@ -112,6 +136,7 @@ class _NodeCall:
         step = self._step
         own = step.options(retry=step._retry and seeing_originals(step._retry))
         own.function = functools.wraps(step.function)(on_loop if step._is_async else on_thread)
+        setattr(own.function, _KEY, True)
         own._result, own._describer = Annotation(on_thread, None), step._describer.at(self._place)
         return own
 
@@ -125,7 +150,7 @@ class _NodeCall:
 
         def checked(value: object) -> Any:
             configs.check()
-            return self._recorded(value, copies)
+            return self._recorded(value if self._is_task else _uniform(value), copies)
 
         copies = StateCopies(self._state, is_alone=True)
         configs = ConfigCopies("return that in the state, or change it in a tool")
@@ -165,16 +190,16 @@ class _NodeCall:
             edits = copies.check(f"step '{name}'", commands)
         except WrongState:
             raise WrongState(f"step '{name}' has changed its input in place, and its result lacks that") from None
-        names = {*names_in(result, self._channels), *names_in(commands, self._channels)}
+        known = () if self._is_task else self._channels
+        names = names_of_route(result, self._router, known) if self._router else names_in(commands, known)
         commands, places = copies.with_references(commands)
         recorded = {_KEY: self._place} | _dump(name, commands.update if isinstance(commands, _Update) else commands)
         details = {"edits": edits, "places": places, "links": links_in(result, copies.copies, has_references)}
-        details["names"] = [] if self._is_task else sorted(names)
-        return recorded | {key: item for key, item in details.items() if item}
+        return recorded | {key: item for key, item in (details | {"names": names}).items() if item}
 
     def _restored(self, recorded: dict[str, Any]) -> Any:
         name = f"step '{self._step.name}'"
-        check_names(name, recorded.get("names", ()), self._channels)
+        check_names(f"the recorded result of {name}", recorded.get("names", ()), self._channels)
         commands = _as_commands(recorded["update"] if "update" in recorded else load(recorded))
         if places := recorded.get("places"):
             commands = with_messages(name, commands, places, self._state.bases)
@@ -196,16 +221,16 @@ _invoke = RunnableCallable.ainvoke
 @functools.wraps(_invoke)
 async def _invoke_step(self: RunnableCallable, input: Any, *args: Any, **kwargs: Any) -> Any:
     """Nodes, routers and the functions of `@task` pass here."""
-    function: Any = self.func or self.afunc
-    bound = function if isinstance(function, functools.partial) else functools.partial(function)
-    if in_workflow() and isinstance(bound.func, Step) and not bound.func._is_transactional:
-        self = copy.copy(self)
+    if in_workflow() and isinstance((bound := bound_function(self)).func, Step) and not bound.func._is_transactional:
+        original, self = self, copy.copy(self)
         # LangGraph injects no argument that the caller passes.
         injected = set(self.func_accepts).difference(self.kwargs, input[1] if self.explode_args else ())
-        self.afunc = functools.partial(_run_node, bound, self, injected)
+        self.afunc = functools.partial(_run_node, bound, original, injected)
     return await _invoke(self, input, *args, **kwargs)
 
 
 def install() -> None:
     """Sets the hooks."""
     RunnableCallable.ainvoke = _invoke_step  # type: ignore[method-assign]
+    # A deploy may have moved a step out of the run's only graph.
+    Execution.revise_result = staticmethod(as_plain_result)

@@ -14,7 +14,7 @@ from ._calls import is_own_step
 from ._langgraph_messages import with_present_ids
 from ._langgraph_nodes import enclosing_call
 from ._langgraph_repeats import check_start, run_of, running_node
-from ._langgraph_step_nodes import is_node_result
+from ._langgraph_step_nodes import as_plain_result, is_node
 from ._replay import local
 from ._sources import package_of
 
@@ -70,6 +70,7 @@ async def guard_step(step: Step[..., Any], start: Callable[[], Awaitable[Any]]) 
 
 async def revise_result(step: Step[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any], payload: bytes) -> bytes:
     """Follows each step. One that is itself a node records its messages by reference."""
-    if is_own_step(step) or is_node_result(payload):
+    if is_own_step(step) or is_node(step):
         return payload
+    payload = await as_plain_result(step, args, kwargs, payload)
     return await with_present_ids(step.name, {str(place): each for place, each in enumerate(args)} | kwargs, payload)

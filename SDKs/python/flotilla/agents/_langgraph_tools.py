@@ -260,7 +260,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             if options.inline:
                 return outcome
             if names := outcome.get("names"):
-                check_names(f"tool '{call.name}'", names, channels())
+                check_names(f"the recorded result of tool '{call.name}'", names, channels())
             loaded = load(deepcopy(outcome))
             if places := outcome.get("places"):
                 loaded = with_messages(f"tool '{call.name}'", loaded, places, state.take().bases)
