@@ -25,7 +25,19 @@ def test_a_server_gets_one_wrapper_with_one_set_of_options():
 def test_a_model_keeps_its_wrapper_and_its_options(wrap):
     model, inner = wrap()
     hidden = model(inner, stream=False)
-    assert model(hidden) is hidden
+    assert model(hidden) is hidden and model(hidden, stream=False) is hidden
+    with pytest.raises(flotilla.InvalidInput, match="wrapped already"):
+        model(hidden, retry=flotilla.Retry(2))
+
+
+def test_options_that_the_same_code_has_built_are_equal():
+    def wrapped(code):
+        return openai_agents.mcp_server(server, retry=flotilla.Retry(2, retry_if=lambda error: error.code == code))
+
+    server = MCPServerStdio({"command": sys.executable})
+    assert wrapped(1) is wrapped(1)
+    with pytest.raises(flotilla.InvalidInput, match="wrapped already"):
+        wrapped(2)
 
 
 def test_a_session_keeps_its_wrapper():

@@ -47,6 +47,7 @@ from .agents._outputs import parsed
 from .agents._overrides import overrides_only_plain
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model
+from .agents._rewrapping import check_same_options
 from .errors import Unencodable
 
 __all__ = ["checkpointer", "model", "tool"]
@@ -58,6 +59,8 @@ _TRANSPORT = ("extra_headers", "default_headers", "timeout", "request_timeout", 
 _ADDRESSES = ("openai_api_base", "anthropic_api_url", "azure_endpoint", "base_url")
 _PLAIN = {"_agenerate", "_generate", "_create_chat_result"}
 _STREAMED = {"_astream", "_stream", "_convert_chunk_to_generation_chunk"}
+#: The attribute of a wrapped model's class that has its options.
+_OPTIONS = "__flotilla_options__"
 _INPUTS = ("human", "user", "tool")
 _NO_USAGE = {"input_tokens": 0, "output_tokens": 0, "total_tokens": 0}
 
@@ -110,7 +113,9 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
     """Returns a copy of a chat model whose requests are steps. Without `stream`, they emit no text."""
     if not isinstance(inner, BaseChatModel):
         raise TypeError(f"expected a chat model, not {type(inner).__name__}; wrap it before bind_tools and the like")
-    if is_wrapped(inner) and (retry, stream) == (MODEL_RETRY, True):
+    if is_wrapped(inner):
+        if (retry, stream) != (MODEL_RETRY, True):
+            check_same_options("this model", getattr(inner, _OPTIONS), (retry, stream))
         return inner
     guard_connections()
     base, options = type(inner), Options(for_model(retry))
@@ -231,6 +236,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
                 yield as_chunk(part).message if in_workflow() else part
 
     wrapped: M = extended(inner, "model", _agenerate_with_cache, _generate_with_cache, _should_stream, astream)
+    setattr(type(wrapped), _OPTIONS, (retry, stream))
     return wrapped
 
 

@@ -47,6 +47,7 @@ from .agents._outputs import parsed, with_defaults
 from .agents._overrides import overrides_only_plain
 from .agents._replay import digest
 from .agents._retries import check_finish, for_model, is_server_failure, unfinished
+from .agents._rewrapping import check_same_options
 from .errors import FlotillaError
 
 __all__ = ["mcp_server", "model", "run", "session", "tool"]
@@ -102,7 +103,11 @@ async def _run_with_approvals(
         input = result.to_state()
         # The state has the context, and with it the answers.
         options.pop("context", None)
-        await asyncio.gather(*map(ask, result.interruptions))
+        try:
+            await asyncio.gather(*map(ask, result.interruptions))
+        except BaseException:
+            _openai_tools.forget_delegates(input)
+            raise
 
 
 _run = AgentRunner.run
@@ -197,11 +202,11 @@ def model(
     With `require_finish_signal`, a stream that ends without a finish reason is retried.
     """
     guard_connections()
-    if isinstance(inner, _Model):
-        if (retry, stream, require_finish_signal) == (MODEL_RETRY, True, True):
-            return inner
-        inner = inner._given
-    return _Model(inner, Options(for_model(retry, agents.AgentsException)), stream, require_finish_signal)
+    if not isinstance(inner, _Model):
+        return _Model(inner, retry, stream, require_finish_signal)
+    if (given := (retry, stream, require_finish_signal)) != (MODEL_RETRY, True, True):
+        check_same_options("this model", (inner._retry, inner._streams, inner._requires_finish), given)
+    return inner
 
 
 #: The last events of a response that has failed, and the codes with which another request would fail too.
@@ -267,15 +272,16 @@ def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
 class _Model(Model):
     _provider: agents.ModelProvider | None = None
 
-    def __init__(self, inner: Model | str, options: Options, streams: bool, requires_finish: bool) -> None:
-        self._given, self._options, self._streams, self._requires_finish = inner, options, streams, requires_finish
+    def __init__(self, inner: Model | str, retry: Retry, streams: bool, requires_finish: bool) -> None:
+        self._given, self._retry, self._streams, self._requires_finish = inner, retry, streams, requires_finish
+        self._options = Options(for_model(retry, agents.AgentsException))
         self.model = inner if isinstance(inner, str) else getattr(inner, "model", None)
 
     def provided_by(self, provider: agents.ModelProvider) -> "_Model":
         """Returns a model that gets its name from a run's provider."""
         if not isinstance(self._given, str):
             return self
-        own = _Model(self._given, self._options, self._streams, self._requires_finish)
+        own = _Model(self._given, self._retry, self._streams, self._requires_finish)
         own._provider = provider
         return own
 

@@ -137,8 +137,16 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         self._streams, self._tools = stream, dict(tools or {})
         self._requires_finish = require_finish_signal
         self._asks, self._approval_timeout = approvals, approval_timeout
+        self._forget_tools()
+
+    def _forget_tools(self) -> None:
         self._is_local, self._functions = in_workflow(), dict[str, object]()
         self._static_names, self._unchecked = set[str](), set[str]()
+
+    def _bind_to_agent(self, agent: Any) -> None:
+        # Each agent gets a shallow copy of the capability.
+        self._forget_tools()
+        super()._bind_to_agent(agent)
 
     @property
     def in_durable_context(self) -> bool:

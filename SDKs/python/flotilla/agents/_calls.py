@@ -62,7 +62,7 @@ from ._left_threads import watching_tasks, watching_threads
 from ._outlines import outline
 from ._overtaken import Turn
 from ._repeated_keys import Repeats, own_part
-from ._replay import digest, local, retried_failures, settled
+from ._replay import digest, local, retried_failures, settled, warn_of_run
 from ._retries import retry_after
 from ._start_order import in_line
 from ._tool_threads import thread_slot
@@ -280,7 +280,8 @@ async def _record(
             with contextlib.suppress(Unencodable):
                 # After a crash, the next owner repeats the attempt.
                 if not execution.is_over and (changed := recorded()):
-                    warn(f"step '{name}' {event}, and has lost its changes to {sorted(changed)} of its context")
+                    loss = f"has lost its changes to {sorted(changed)} of its context"
+                    warn_of_run(execution.info.id, f"step '{name}' {event}, and {loss}")
 
         nonlocal latest
         latest = recorded = (own := ContextCopy(changes)).changes
@@ -421,7 +422,8 @@ async def call_tool(
                     return await announced(await_earlier)
                 except asyncio.CancelledError:
                     if options.at_most_once and not execution.is_over:
-                        warn(f"at-most-once tool '{call.name}' was interrupted, and may have done a part of its work")
+                        doubt = "was interrupted, and may have done a part of its work"
+                        warn_of_run(execution.info.id, f"at-most-once tool '{call.name}' {doubt}")
                     raise
 
     async def as_step(turn: Turn | None) -> Any:

@@ -21,6 +21,7 @@ from ._events import ToolCall
 from ._mcp_errors import lost_answer
 from ._replay import count, digest
 from ._retries import MODEL_RETRY, for_model, is_transient
+from ._rewrapping import check_same_options
 
 S = TypeVar("S", bound=MCPServer)
 
@@ -82,13 +83,9 @@ def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool =
     if at_most_once and getattr(server, "max_retry_attempts", 0) != 0:
         raise InvalidInput("an at-most-once MCP server must not repeat calls itself; set max_retry_attempts=0")
     call_plainly, options = server.call_tool, Options(retry, at_most_once, stream=stream)
-    if vars(server).setdefault(DURABLE, options) is not options:
-        if vars(server)[DURABLE] == options:
-            return server
-        raise InvalidInput(
-            f"MCP server '{server.name}' is wrapped already with other options; "
-            "wrap it once, or give each agent a server of its own"
-        )
+    if (former := vars(server).setdefault(DURABLE, given := (retry, at_most_once, stream))) is not given:
+        check_same_options(f"MCP server '{server.name}'", former, given)
+        return server
     if retry is not None:
         options = dataclasses.replace(options, retry=dataclasses.replace(retry, retry_if=_unless_answered(retry)))
 

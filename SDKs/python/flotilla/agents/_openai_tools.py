@@ -16,7 +16,12 @@ from typing import Any
 
 import agents
 from agents import FunctionTool, Usage
-from agents.agent_tool_state import drop_agent_tool_run_result, get_agent_tool_state_scope
+from agents.agent_tool_state import (
+    drop_agent_tool_run_result,
+    get_agent_tool_resume_state,
+    get_agent_tool_state_scope,
+    peek_agent_tool_run_result,
+)
 from agents.function_schema import FuncSchema, function_schema
 from agents.run_internal import (
     tool_execution,
@@ -119,6 +124,17 @@ def forget_interruptions() -> None:
     """Follows the failure of a run. The SDK would report the answered approvals of a resumed delegate forever."""
     if (context := _delegating.get()) is not None and context.tool_call is not None:
         drop_agent_tool_run_result(context.tool_call, scope_id=get_agent_tool_state_scope(context))
+
+
+def forget_delegates(state: Any) -> None:
+    """Takes the `RunState` of a run that will not resume. The SDK keeps those of its delegates in a global table."""
+    scope = state._agent_tool_state_scope_id
+    for call in state._last_processed_response.functions if state._last_processed_response else ():
+        if (
+            inner := get_agent_tool_resume_state(peek_agent_tool_run_result(call.tool_call, scope_id=scope))
+        ) is not None:
+            forget_delegates(inner)
+        drop_agent_tool_run_result(call.tool_call, scope_id=scope)
 
 
 class ToolTimeoutError(Exception):

@@ -189,8 +189,13 @@ def _as_visible(options: Options, name: str, ctx: RunContext[Any]) -> Options:
     return dataclasses.replace(options, stream=False) if is_hidden else options
 
 
+def _dynamic_functions() -> dict[str, object]:
+    return {} if (sessions := current_sessions.get()) is None else sessions.functions
+
+
 class Backend(durable.JournalCallableOperationBackend[Options]):
     tools: Mapping[str, Options]
+    #: Those of the tools that are not dynamic.
     functions: dict[str, object]
     #: Those of the agent's own tools. A dynamic tool with a prefix does not share their options.
     static_names: set[str]
@@ -238,7 +243,7 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
                 # A fallback takes only pydantic-ai's own errors.
                 raise ModelConnectionError(model_name=name, message=str(error), phase="read") from error
 
-        listing = functools.partial(noting_tools, functools.partial(detached, body), self.functions)
+        listing = functools.partial(noting_tools, functools.partial(detached, body), _dynamic_functions())
         return listed(await record(name, listing, config, await _occasion(name, cache_key)), operation_id)
 
     def _check_names(self, agent: str, ctx: RunContext[Any], offered: list[Any]) -> None:
@@ -268,7 +273,8 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
 
         check_run_id(ctx.run_id)
         usage = ToolUsage(ctx)
-        call = await _admitted(name, ctx, "step", access_of(function := self.functions.get(name), ctx.deps))
+        function = (_dynamic_functions() if kind == "dynamic" else self.functions).get(name)
+        call = await _admitted(name, ctx, "step", access_of(function, ctx.deps))
         if call.name != name and not self.tools.get(call.name, options).inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
             options = self.tools.get(call.name, options).around(function)

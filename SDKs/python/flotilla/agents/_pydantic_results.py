@@ -28,12 +28,13 @@ returned: ContextVar[list[object]] = ContextVar("flotilla.returned")
 
 
 @functools.lru_cache(maxsize=1024)
-def _adapter(annotation: Any) -> TypeAdapter[Any]:
+def _adapter(annotation: Any, text: str) -> TypeAdapter[Any]:
+    """Unions in different orders are equal, and only their texts differ."""
     return TypeAdapter(annotation)
 
 
 def _adapter_of(function: Any) -> TypeAdapter[Any]:
-    return _adapter(typing.get_type_hints(function, include_extras=True)["return"])
+    return _adapter(annotation := typing.get_type_hints(function, include_extras=True)["return"], repr(annotation))
 
 
 def _validated(function: Any, plain: object) -> Any:

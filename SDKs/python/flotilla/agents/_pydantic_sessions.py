@@ -13,10 +13,10 @@ from typing import Any
 from pydantic_ai.durable_exec import _base
 from pydantic_ai.durable_exec._toolset import toolset_for_unit
 
-from .._encoding import warn
 from .._execution import required
 from .._guard import allow_io
 from .._host import Host
+from ._replay import warn_of_run
 
 _METHOD_NOT_FOUND = -32601
 _PING_SECONDS = 2
@@ -100,7 +100,7 @@ class Sessions:
     """Those of one run of an agent, by the IDs of their toolsets."""
 
     def __init__(self) -> None:
-        self._host = required("an agent").host
+        self._host, self._run = required("an agent").host, required("an agent").info.id
         self._holds: dict[str, _Hold] = {}
         self._locks: dict[str, asyncio.Lock] = {}
         self._is_closed = False
@@ -108,6 +108,8 @@ class Sessions:
         self.used = set[str]()
         #: How often each server had announced other tools at the end of the latest step.
         self.generations: dict[str, int] = {}
+        #: Those of the dynamic tools that a step of this execution has listed, by name. Each run may get others.
+        self.functions: dict[str, object] = {}
 
     async def open(self, toolset: Any, ctx: Any) -> _Hold:
         """In a step: enters the toolset of the run. The caller exits it."""
@@ -125,9 +127,10 @@ class Sessions:
                 if self._is_closed:
                     self._holds.pop(toolset.id).release()
             if hold.has_session and toolset.id in self.used:
-                warn(
+                warn_of_run(
+                    self._run,
                     f"MCP toolset '{toolset.id}' has a new session after a replay or a lost connection, "
-                    "so its server may lack the state of the agent's earlier calls"
+                    "so its server may lack the state of the agent's earlier calls",
                 )
             return hold
 

@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from pydantic_core import to_jsonable_python
 
+from .._encoding import warn
 from .._execution import required
 
 T = TypeVar("T")
@@ -42,6 +43,11 @@ def retried_failures() -> list[float]:
 def is_undone(time: float, retries: int) -> bool:
     """Whether a retry has undone a failure before a record, which was made at that time and after so many retries."""
     return any(each <= time for each in retried_failures()[retries:])
+
+
+def warn_of_run(id: str, event: str) -> None:
+    """Logs what an operator may have to check in each run. A hint about the code appears only once."""
+    warn(f"in run {id!r}, {event}")
 
 
 async def settled() -> None:

@@ -1,0 +1,17 @@
+"""Code may wrap one model or server in each run, and a replay does so again."""
+
+from .._steps import Retry
+from ..errors import InvalidInput
+
+
+def _comparable(option: object) -> object:
+    """Each execution of a lambda expression makes another function."""
+    if isinstance(option, Retry):
+        return [*map(_comparable, vars(option).values())]
+    return getattr(option, "__code__", option), getattr(option, "__closure__", None)
+
+
+def check_same_options(subject: str, former: tuple[object, ...], given: tuple[object, ...]) -> None:
+    """Precedes the return of an object that is wrapped already."""
+    if [*map(_comparable, former)] != [*map(_comparable, given)]:
+        raise InvalidInput(f"{subject} is wrapped already with other options; create another one for these")
