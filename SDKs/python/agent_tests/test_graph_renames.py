@@ -1,6 +1,9 @@
 """A deploy renames what a recorded step or tool has named, or the node of a step."""
 
-from typing import TypedDict
+import asyncio
+import collections
+import operator
+from typing import Annotated, TypedDict
 
 import pydantic
 import pytest
@@ -12,8 +15,8 @@ from langgraph.types import Command, Send
 
 import flotilla
 from flotilla.langgraph import tool
-from shops import deployed, reason_for_pause
-from test_step_nodes import nothing, sequence
+from shops import deployed, events_of, evict, reason_for_pause
+from test_step_nodes import final_state, nothing, sequence
 
 pytestmark = pytest.mark.flotilla
 
@@ -107,16 +110,34 @@ async def test_a_node_may_move_a_recorded_value_to_its_new_key():
         assert await run.result(timeout=30) == []
 
 
-async def test_a_graph_may_ignore_the_keys_of_an_earlier_one():
+@pytest.mark.parametrize("added", [{}, {"note": int}])
+async def test_a_graph_may_ignore_the_keys_of_another(added):
     async def body(settings, wait):
         state = {"first": 1, "second": 2}
-        builders = [sequence(TypedDict("State", {key: int}), nothing) for key in state]
+        builders = [sequence(TypedDict("State", {key: int, **settings}), nothing) for key in state]
         results = [await each.compile().ainvoke(state) for each in builders]
         await wait()
         return results
 
-    async with deployed({}, {}, body) as run:
+    async with deployed({}, added, body) as run:
         assert await run.result(timeout=30) == [{"first": 1}, {"second": 2}]
+
+
+async def test_a_key_counts_as_renamed_although_another_graph_keeps_it():
+    async def body(settings, wait):
+        await sequence(TypedDict("State", {"discount": int, "total": int}), nothing).compile().ainvoke({})
+        await with_called_step(settings["key"]).compile(name=settings["key"]).ainvoke({})
+        await wait()
+        return []
+
+    async with deployed({"key": "discount"}, {"key": "percent"}, body) as run:
+        assert "names 'discount', which its graph lacks" in await reason_for_pause(run)
+
+
+async def test_a_dict_between_commands_is_an_item_of_a_state_without_keys():
+    step = flotilla.step(lambda state: [Command(goto=END), {"cents": 1}], name="add")
+    schema = Annotated[list, lambda old, new: operator.add(old, [new])]
+    assert await final_state(sequence(schema, step), "start") == ["start", {"cents": 1}]
 
 
 @pytest.fixture
@@ -184,6 +205,85 @@ async def test_a_deploy_may_add_a_step_before_a_recorded_one(shape, ledger, grap
         await run.result(timeout=30)
     assert ledger == ["redeem", "charge", "audit"]
     caplog.clear()
+
+
+@pytest.mark.parametrize("renamed", [True, False])
+async def test_a_rollback_pauses_a_run_only_if_it_has_run_the_renamed_step(renamed, ledger, step_named, caplog):
+    settings = collections.UserDict(name="charge")
+
+    async def wait(state):
+        await flotilla.agents.approval("deploy")
+
+    @flotilla.workflow
+    async def order() -> None:
+        step = step_named(settings["name"])
+        await sequence(dict, *([wait, step, wait] if renamed else [wait, wait, step])).compile().ainvoke({})
+
+    async with asyncio.timeout(30), flotilla.Node([order], memory=True) as node:
+        run = await node.start(order)
+        for count, name in enumerate(["pay", "charge"], 1):
+            request = (await events_of(run, flotilla.agents.ApprovalRequest, count))[-1]
+            await evict(run)
+            settings["name"] = name
+            await flotilla.agents.answer(run, request.id, True)
+            await run.resume()
+        if renamed:
+            assert "name='pay'" in await reason_for_pause(run)
+        else:
+            await run.result()
+    assert ledger == ["pay" if renamed else "charge"]
+
+
+def graphs_in_turn(graph_of, before, after):
+    async def body(settings, wait):
+        for number, text in enumerate(settings["graphs"]):
+            await graph_of(text).compile(name=f"graph {number}").ainvoke({})
+        await wait()
+        return []
+
+    return deployed({"graphs": before}, {"graphs": after}, body)
+
+
+@pytest.mark.parametrize(("before", "after"), [("pack", "pack audit"), ("pack audit", "pack")])
+async def test_a_changed_graph_is_not_compared_with_the_next_one(before, after, ledger, graph_of, caplog):
+    async with graphs_in_turn(graph_of, [before, "ship"], [after, "ship"]) as run:
+        await run.result(timeout=30)
+    assert sorted(ledger) == ["audit", "pack", "ship"]
+    caplog.clear()
+
+
+async def test_a_step_counts_as_renamed_although_another_graph_keeps_its_name(ledger, graph_of):
+    async with graphs_in_turn(graph_of, ["charge", "charge"], ["charge", "charge:pay"]) as run:
+        assert "name='charge'" in await reason_for_pause(run)
+    assert ledger == ["charge", "charge"]
+
+
+async def test_a_graph_after_a_retry_is_not_compared_with_that_of_the_failure():
+    failures = [ValueError("declined")]
+
+    @flotilla.step
+    async def charge() -> None:
+        if failures:
+            raise failures.pop()
+
+    def run_with(key):
+        return sequence(TypedDict("State", {key: int}), nothing).compile().ainvoke({"order": 1, "email": 2})
+
+    @flotilla.workflow
+    async def order() -> dict:
+        try:
+            await charge()
+        except flotilla.StepFailed:
+            await run_with("email")
+            raise
+        return await run_with("order")
+
+    async with asyncio.timeout(30), flotilla.Node([order], memory=True) as node:
+        run = await node.start(order)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        assert await run.result() == {"order": 1}
 
 
 async def test_a_path_map_may_lead_a_recorded_label_to_another_node():

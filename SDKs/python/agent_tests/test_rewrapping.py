@@ -1,5 +1,7 @@
 """Code may wrap one object in each run, and a replay does so again."""
 
+import dataclasses
+import functools
 import sys
 
 import agents
@@ -30,9 +32,26 @@ def test_a_model_keeps_its_wrapper_and_its_options(wrap):
         model(hidden, retry=flotilla.Retry(2))
 
 
-def test_options_that_the_same_code_has_built_are_equal():
+@dataclasses.dataclass
+class Rule:
+    code: int
+
+    def applies(self, error):
+        return error.code == self.code
+
+
+@pytest.mark.parametrize(
+    "predicate",
+    [
+        lambda code: lambda error: error.code == code,
+        lambda code: lambda error, code=code: error.code == code,
+        lambda code: Rule(code).applies,
+        lambda code: functools.partial(Rule.applies, Rule(code)),
+    ],
+)
+def test_options_that_the_same_code_has_built_are_equal(predicate):
     def wrapped(code):
-        return openai_agents.mcp_server(server, retry=flotilla.Retry(2, retry_if=lambda error: error.code == code))
+        return openai_agents.mcp_server(server, retry=flotilla.Retry(2, retry_if=predicate(code)))
 
     server = MCPServerStdio({"command": sys.executable})
     assert wrapped(1) is wrapped(1)

@@ -39,10 +39,10 @@ from . import (
     _langgraph_chains,
     _langgraph_numbers,
     _langgraph_refusals,
-    _langgraph_renames,
     _langgraph_sends,
     _langgraph_step_nodes,
     _langgraph_steps,
+    _langgraph_versions,
 )
 from ._agent_runs import AgentRun, proceed
 from ._approvals import Requests, enclosing_requests
@@ -211,8 +211,7 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
             await interrupt_ids().record_answers(thread_of(self.config), answers)
     if in_workflow():
         await record_seed()
-        for graph in running_graphs.get()[-1:]:
-            await _langgraph_renames.record_keys(graph)
+        await _langgraph_versions.note_graph()
         if self.checkpointer and not self.is_nested:
             await _enter_thread(self.checkpointer, self.checkpoint_config, self.input)
         # A workflow closes an abandoned stream only at its end, which is too late to save the thread.
@@ -401,7 +400,7 @@ def install() -> None:
     _langgraph_chains.install()
     _langgraph_numbers.install()
     _langgraph_refusals.install()
-    _langgraph_renames.install()
+    _langgraph_versions.install()
     _langgraph_sends.install()
     _langgraph_step_nodes.install()
     vars(_retry).update(_should_retry_on=should_retry_on, time=_Overlay(time, monotonic=_monotonic, time=_time))

@@ -22,12 +22,12 @@ from ._errors import CallFailed, restore, without_inputs
 from ._events import has_large_number
 from ._langgraph_configs import ConfigCopies, discard, is_for_graph
 from ._langgraph_messages import has_references, with_messages
-from ._langgraph_renames import StepNames, bound_function, channels, check_names, names_in, names_of_route, routers_of
+from ._langgraph_renames import channels, check_names, names_in, names_of_route
 from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_graphs, running_node
 from ._langgraph_results import dump, load
 from ._langgraph_states import GivenState, StateCopies, commands_in, has_members
+from ._langgraph_versions import bound_function, check_step, routers_of
 from ._links import links_in, with_links
-from ._replay import local
 
 #: Has the node's name in a recorded result. One from before the import of the adapter lacks it.
 _KEY = "flotilla.node"
@@ -101,7 +101,7 @@ class _NodeCall:
 
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
         if not self._is_task:
-            await local("step names", StepNames).check(self._step.name)
+            await check_step(self._step.name)
         try:
             recorded = await self._recording_step()(*args, **kwargs)
         except (StepFailed, CallFailed) as failure:
@@ -150,7 +150,7 @@ class _NodeCall:
 
         def checked(value: object) -> Any:
             configs.check()
-            return self._recorded(value if self._is_task else _uniform(value), copies)
+            return self._recorded(value if self._is_task or "__root__" in self._channels else _uniform(value), copies)
 
         copies = StateCopies(self._state, is_alone=True)
         configs = ConfigCopies("return that in the state, or change it in a tool")

@@ -1,0 +1,157 @@
+"""Compares a graph with its versions before a deploy, and pauses a run that a renamed step or key would damage.
+
+The engine takes a renamed step for a new one, and a plain step's record does not say which keys of a state it has.
+"""
+
+import dataclasses
+import functools
+import itertools
+import weakref
+from collections.abc import Iterator
+from typing import Any
+
+from langgraph._internal._runnable import RunnableCallable
+from langgraph.pregel import _write
+from langgraph.types import Command, Send
+
+from .._execution import in_workflow, required
+from .._steps import Step
+from ._decisions import decisions
+from ._langgraph_renames import check_names
+from ._langgraph_repeats import running_graphs
+from ._replay import digest, is_undone, local, retried_failures
+
+
+def routers_of(graph: Any) -> Iterator[Any]:
+    """Returns the `BranchSpec` of each. An entrypoint has none."""
+    for branches in getattr(getattr(graph, "builder", None), "branches", {}).values():
+        yield from branches.values()
+
+
+def bound_function(runnable: object) -> functools.partial[Any]:
+    """Returns that of a node, a router or a task, with the arguments that the application has bound."""
+    function: Any = getattr(runnable, "func", None) or getattr(runnable, "afunc", None) or runnable
+    return function if isinstance(function, functools.partial) else functools.partial(function)
+
+
+@dataclasses.dataclass
+class _Shape:
+    """The names in one version of a graph."""
+
+    name: str
+    nodes: list[str]
+    keys: list[str]
+    steps: list[str]
+
+    @classmethod
+    def of(cls, graph: Any) -> "_Shape":
+        calls = [*(each.bound for each in graph.nodes.values()), *(each.path for each in routers_of(graph))]
+        functions = [bound_function(each).func for each in calls if isinstance(each, RunnableCallable)]
+        return cls(
+            graph.get_name(),
+            sorted(each for each in graph.nodes if not each.startswith("__")),
+            sorted(getattr(getattr(graph, "builder", None), "channels", ())),
+            sorted({each.name for each in functions if isinstance(each, Step)}),
+        )
+
+    def resembles(self, other: "_Shape") -> bool:
+        """Graphs have no IDs, and a deploy may put another one at the same position."""
+        return not set(self.nodes).isdisjoint(other.nodes) or (self.name, self.keys) == (other.name, other.keys)
+
+    def key_of(self, step: str) -> str:
+        """Its record is true if this version has called the step, or names the first step that may have replaced it."""
+        return f"step of graph:{digest([self, step])}"
+
+
+def _doubt(lost: str, new: str) -> None:
+    required("a node").doubt(
+        f"a graph has lost the recorded step '{lost}', and has the new step '{new}'; a renamed step would "
+        f"repeat its work, so keep its former name with flotilla.step(name='{lost}')"
+    )
+
+
+class _Version:
+    """A graph of the running execution. `position` counts the different ones that have started before it."""
+
+    def __init__(self, shape: _Shape, position: int) -> None:
+        self._shape, self._position, self._called = shape, position, set[str]()
+        self._formers: list[_Shape] | None = None
+        self.lost_keys = set[str]()
+
+    async def find_formers(self) -> None:
+        if self._formers is not None:
+            return
+        formers, own = [], [vars(self._shape), required("a graph").time(), len(retried_failures())]
+        for use in itertools.count():
+            shape, time, retries = await decisions().fixed(f"graph:{self._position}", own, use)
+            if shape == own[0]:
+                break
+            if _Shape(**shape).resembles(self._shape) and not is_undone(time, retries):
+                formers.append(shape)
+        # The first answer holds, because parallel graphs may later start in another order.
+        formers = await decisions().fixed(f"former graphs:{digest(self._shape)}", formers, 0)
+        self._formers = [_Shape(**each) for each in formers]
+        self.lost_keys = {key for each in self._formers for key in each.keys}.difference(self._shape.keys)
+
+    async def check_step(self, name: str) -> None:
+        if name in self._called:
+            return
+        fixed, key = decisions().fixed, self._shape.key_of(name)
+        for former in (each for each in self._formers or () if name not in each.steps):
+            for lost in (each for each in former.steps if each not in self._shape.steps):
+                if await fixed(former.key_of(lost), [key, name], 0) is True:
+                    _doubt(lost, name)
+        # A rollback restores a step whose successor may have run.
+        if isinstance(successor := await fixed(key, True, 0), list) and await fixed(successor[0], False, 0) is True:
+            _doubt(successor[1], name)
+        self._called.add(name)
+
+
+def _versions() -> weakref.WeakKeyDictionary[object, _Version]:
+    return local("versions by graph", weakref.WeakKeyDictionary)
+
+
+def _running() -> _Version | None:
+    return _versions().get(graphs[-1]) if in_workflow() and (graphs := running_graphs.get()) else None
+
+
+async def note_graph() -> None:
+    """Precedes each run of a graph."""
+    for graph in running_graphs.get()[-1:]:
+        known, shape = local("versions by shape", dict[str, _Version]), _Shape.of(graph)
+        _versions()[graph] = version = known.setdefault(repr(shape), _Version(shape, len(known)))
+        await version.find_formers()
+
+
+async def check_step(name: str) -> None:
+    """Precedes each call of a step as a node or a router."""
+    if (version := _running()) is not None:
+        await version.check_step(name)
+
+
+def _keys_in(value: object) -> Iterator[object]:
+    match value:
+        case _write.ChannelWriteTupleEntry(value=inner) | Send(arg=inner):
+            yield from _keys_in(inner)
+        case Command(graph=None):
+            yield from (*(key for key, _ in value._update_as_tuples()), *_keys_in(value.goto))
+        case dict():
+            yield from value
+        case list() | tuple() if not isinstance(value, _write.ChannelWriteEntry):
+            for each in value:
+                yield from _keys_in(each)
+
+
+_assemble = _write._assemble_writes
+
+
+def _assemble_checked(writes: Any) -> Any:
+    """Gets the input of a graph, and the results of its nodes and routers."""
+    if (version := _running()) is not None and version.lost_keys:
+        check_names("a node's update or input", sorted(version.lost_keys.intersection(_keys_in(writes))), ())
+    return _assemble(writes)
+
+
+def install() -> None:
+    """Sets the hook."""
+    _write._assemble_writes = _assemble_checked
