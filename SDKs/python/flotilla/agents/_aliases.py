@@ -322,11 +322,30 @@ def is_constant(container: object) -> bool:
     return not is_mutable(container) and copied(container, {}) is container
 
 
+def _lost_attribute(given: object, restored: object, path: str) -> str | None:
+    """Compares what a model or a dataclass holds besides its fields. Its class may rebuild a cache or a client."""
+    own = _unrecorded(given) if isinstance(given, BaseModel) or dataclasses.is_dataclass(type(given)) else {}
+    others = attributes_of(restored) if own else {}
+    for name, item in own.items():
+        if name.startswith("__") or isinstance(getattr(type(given), name, None), functools.cached_property):
+            continue
+        try:
+            encode(item)
+        except Unencodable:
+            if type(others.get(name)) is type(item):
+                continue
+        if found := first_difference(item, others.get(name), f"{path}.{name}"):
+            return found
+    return None
+
+
 def first_difference(given: Any, restored: Any, path: str) -> str | None:
     """Returns the path of a part that a round trip has changed."""
     if type(restored) is not type(given):
         # LangChain hands out text in a subclass of `str`.
         return None if isinstance(given, str) and given == restored else path
+    if lost := _lost_attribute(given, restored, path):
+        return lost
     if (parts := all_parts_of(given)) and {*map(repr, parts)} == {*map(repr, others := all_parts_of(restored))}:
         found = (first_difference(item, others.get(key), f"{path}.{key}") for key, item in parts.items())
         return next(filter(None, found), None)

@@ -49,6 +49,8 @@ class CallFailed(Exception):
         #: None stands for changes that are too large for a failure.
         self.changes = changes if len(json.dumps(changes)) <= _CHANGES_MAX else None
         self.usage, self.key = usage, key
+        # The history shows the stack of this error alone.
+        self.__traceback__ = problem.__traceback__
 
 
 def original(problem: BaseException) -> BaseException:

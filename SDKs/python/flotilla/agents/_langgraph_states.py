@@ -153,10 +153,11 @@ class StateCopies:
                     f"{caller} or parallel code has changed the state in place; "
                     "return a Command with the update, or give the tool inline=True"
                 )
+        remedy = "do that in a node that is no step" if caller.startswith("step ") else "give it inline=True"
         # This is no error, because the object may be a service that outlives the run.
         for path, data in _unwatched(self.copies).items():
             if self._unwatched.get(path, data) != data:
-                warn(f"{path} has changed while {caller} ran, and a replay will lack that; give it inline=True")
+                warn(f"{path} has changed while {caller} ran, and a replay will lack that; {remedy}")
         return [*self._edits(caller, result), *self._assignments(result)]
 
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:

@@ -25,9 +25,24 @@ def conflict(path: str) -> NoReturn:
     )
 
 
+def _differs(one: Any, other: Any) -> bool:
+    """Like `!=`, which gives no single answer for an array or a table, also inside a container."""
+    try:
+        return bool(one != other)
+    except (ValueError, TypeError, RuntimeError):
+        if type(one) is not type(other):
+            return True
+    if (parts := parts_of(one)) is not None:
+        others = parts_of(other) or {}
+        return parts.keys() != others.keys() or not all(is_equal(item, others[key]) for key, item in parts.items())
+    if hasattr(one, "equals"):
+        return not one.equals(other)
+    return not hasattr(one, "tolist") or bool(one.tolist() != other.tolist())
+
+
 def is_equal(one: object, other: object) -> bool:
     """Also compares the fields that the application's `==` ignores, as that of an entity with an ID does."""
-    if one is other or one != other:
+    if one is other or _differs(one, other):
         return one is other
     try:
         return (
