@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import contextlib
 import contextvars
 import dataclasses
 import datetime
@@ -160,6 +161,50 @@ async def test_the_holder_of_a_lock_may_run_an_agent_while_another_tool_waits_fo
 
     first, second = asker(name, adds, 1), asker(name, locks, 1)
     assert await result_of(shop) == ["first", "second"]
+
+
+async def refunds_of_a_race(name: str, lock: Any) -> list[str]:
+    """A signal makes the workflow refund an order while a tool looks it up."""
+    began, may_end = asyncio.Event(), asyncio.Event()
+
+    async def refund(basket: Basket, number: int) -> None:
+        began.set()
+        await may_end.wait()
+        if "A1" not in basket.items:
+            basket.items.append("A1")
+
+    @flotilla.workflow
+    async def shop() -> list[str]:
+        agent = asyncio.ensure_future(ask(basket := Basket(client=lock())))
+        await flotilla.Signal("refund").receive()
+        ending = asyncio.ensure_future(end_tool())
+        async with basket.client or contextlib.nullcontext():
+            if "A1" not in basket.items:
+                basket.items.append("A1")
+        await asyncio.gather(agent, ending)
+        return basket.items
+
+    @flotilla.step
+    async def end_tool() -> None:
+        may_end.set()
+
+    ask = asker(name, refund, 1)
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        run = await node.start(shop)
+        await began.wait()
+        await run.signal("refund", None)
+        return await run.result()
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_workflow_code_gets_a_lock_only_after_a_writing_tool_that_does_not_take_it(name: str) -> None:
+    assert await refunds_of_a_race(name, asyncio.Lock) == ["A1"]
+
+
+async def test_the_log_names_an_item_that_a_checking_tool_and_parallel_code_have_both_appended(caplog) -> None:
+    assert await refunds_of_a_race("pydantic-ai", lambda: None) == ["A1", "A1"]
+    assert "have both appended an equal item to items" in caplog.text
+    caplog.clear()
 
 
 async def test_a_global_member_is_shared_and_no_replay_rewinds_it(caplog: pytest.LogCaptureFixture) -> None:

@@ -19,6 +19,7 @@ from .._execution import required
 from ..errors import FlotillaError, Unencodable, WrongState
 from ._aliases import Aliases, is_foreign
 from ._bases import lost_path, note_change, on_current_base, undone
+from ._context_locks import access
 from ._globals import constants, global_members, global_objects
 from ._members import assign, copy_of, encoded_members, public_members
 from ._merges import MISSING, Merge, Plan, conflict
@@ -129,7 +130,7 @@ class Changes:
             with_set_fields(new, change)
             if "base" in change:
                 new = on_current_base(name, current.get(name), base.get(name, MISSING), new, change)
-            merge = Merge(self.aliases, moves)
+            merge = Merge(self.aliases, moves, may_check=access.get() not in (None, "reads", "appends"))
             plans[name] = merge.plan(name, base.get(name, MISSING), current.get(name, MISSING), new)
         if (former := changed_members.get()) is not None:
             former |= dict.fromkeys(plans) | encoded_members({name: current[name] for name in plans if name in current})

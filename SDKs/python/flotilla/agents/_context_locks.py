@@ -1,5 +1,6 @@
 """Makes the calls take turns that must see each other's changes to a context, which parallel copies would hide."""
 
+import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Collection
 from contextvars import ContextVar
@@ -46,6 +47,8 @@ class ContextLock:
         self._call, self._loans, self._outer = call, contextlib.ExitStack(), outer_turn.get()
         #: The locks that the call's step takes. The turn starts only while workflow code does not hold them.
         self.needed: list[Lock] = []
+        #: Other locks, which workflow code gets only after the turn. It may be running this agent under one of them.
+        self.reserved: list[Lock] = []
 
     def _excludes(self, other: "ContextLock") -> bool:
         may_overlap = None not in (self._call, other._call) and self._call != other._call
@@ -76,7 +79,7 @@ class ContextLock:
                 await self.__aexit__()
                 raise
             if (busy := next(filter(is_busy, self.needed), None)) is None:
-                self._loans.enter_context(lent(self.needed))
+                self._loans.enter_context(lent([*self.needed, *self.reserved]))
                 return
             # The holder may run an agent, whose tools need turns.
             await self.__aexit__()
@@ -149,6 +152,9 @@ def lock_of(context: Any, call: object, use: str = "step") -> ContextLock | None
             turn.needed = [
                 item for name, item in all_members(context).items() if name in names and isinstance(item, Lock)
             ]
+        if use == "step" and access.get() not in (None, "reads"):
+            locks = (each for each in all_members(context).values() if isinstance(each, asyncio.Lock))
+            turn.reserved = [each for each in locks if each not in turn.needed]
         return turn
     if access.get() == "appends":
         return _writers_lock(context, use, (id(context), call))

@@ -13,6 +13,7 @@ from ._aliases import LISTS, Aliases, fill, parts_of
 from ._set_fields import set_fields
 
 MISSING = object()
+_REMEDY = "give the context an asyncio.Lock, and take that in the tool and in workflow code that makes such a change"
 #: Makes a change, and returns the changed value. All conflicts are found before the first plan runs.
 Plan = Callable[[], Any]
 
@@ -21,7 +22,7 @@ def conflict(path: str) -> NoReturn:
     """Refuses two changes of one value. Two increments cannot be told from two assignments."""
     raise WrongState(
         f"a tool and parallel code have both changed {path} of the context, and the changes cannot be merged; "
-        "give the context an asyncio.Lock, so that its tools run one at a time, and fork the run from the later tool"
+        f"{_REMEDY}, and fork the run from the later tool"
     )
 
 
@@ -64,6 +65,8 @@ class Merge:
     moves: dict[str, Any]
     #: Whether two calls may set one flag or text to the same value.
     allows_equal: bool = False
+    #: Whether the call may have checked a list before it has appended to it.
+    may_check: bool = False
 
     def plan(self, path: str, base: Any, current: Any, new: Any, *, has_default: bool = False) -> Plan:
         """Plans to repeat in `current` what has turned `base` into `new`. A `defaultdict` makes its items empty."""
@@ -109,6 +112,11 @@ class Merge:
             return (at := f"{path}/{index}") not in self.moves and self.aliases.holds(at, current[index])
 
         size = len(base)
+        if self.may_check and any(is_equal(own, other) for own in new[size:] for other in current[size:]):
+            warn(
+                f"a tool and parallel code have both appended an equal item to {path} of the context, and the tool "
+                f"has not seen the other one; if that has repeated an effect, {_REMEDY}"
+            )
         appended = [*map(taken, range(size, len(new)))]
         if is_unchanged(base, new[:size]):
             plans = [*map(kept, current), *appended]

@@ -19,7 +19,7 @@ Lock = asyncio.Lock | asyncio.Semaphore
 class _Use:
     def __init__(self) -> None:
         self.is_taken_by_workflow = False
-        #: The ends of the running tool calls that take it.
+        #: The ends of the running tool calls that take it, or change what it guards.
         self.calls: list[asyncio.Future[None]] = []
         self.gate = asyncio.Lock()
 
@@ -57,7 +57,7 @@ async def released(lock: Lock) -> None:
 
 @contextlib.contextmanager
 def lent(locks: Collection[Lock]) -> Iterator[None]:
-    """Encloses the step of a tool that takes these locks."""
+    """Encloses the step of a tool. Workflow code gets these locks only after that."""
 
     def unbind() -> None:
         for lock, use in uses:
