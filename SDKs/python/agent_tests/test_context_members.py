@@ -201,6 +201,37 @@ async def test_workflow_code_gets_a_lock_only_after_a_writing_tool_that_does_not
     assert await refunds_of_a_race(name, asyncio.Lock) == ["A1"]
 
 
+@pytest.mark.parametrize("name", SHOPS)
+async def test_workflow_code_that_waits_for_a_lock_gets_it_before_the_next_tool(name: str) -> None:
+    began, may_end = asyncio.Event(), asyncio.Event()
+
+    async def act(basket: Basket, number: int) -> None:
+        began.set()
+        await may_end.wait()
+        basket.count += 1
+
+    @flotilla.step
+    async def end_tools() -> None:
+        may_end.set()
+
+    @flotilla.workflow
+    async def shop() -> int:
+        agent = asyncio.ensure_future(ask(basket := Basket(client=asyncio.Lock())))
+        await flotilla.Signal("count").receive()
+        ending = asyncio.ensure_future(end_tools())
+        async with basket.client:
+            seen = basket.count
+        await asyncio.gather(agent, ending)
+        return seen
+
+    ask = asker(name, act, 4)
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        run = await node.start(shop)
+        await began.wait()
+        await run.signal("count", None)
+        assert await run.result() == 1
+
+
 async def test_the_log_names_an_item_that_a_checking_tool_and_parallel_code_have_both_appended(caplog) -> None:
     assert await refunds_of_a_race("pydantic-ai", lambda: None) == ["A1", "A1"]
     assert "have both appended an equal item to items" in caplog.text

@@ -252,6 +252,18 @@ async def test_a_changed_graph_is_not_compared_with_the_next_one(before, after, 
     caplog.clear()
 
 
+async def test_a_deploy_may_remove_a_graph_before_others(ledger, graph_of):
+    async def body(settings, wait):
+        for builder in [*settings["first"], graph_of("fetch")]:
+            await builder.compile().ainvoke({})
+        await wait()
+        return [await graph_of("mail").compile().ainvoke({})]
+
+    async with deployed({"first": [sequence(dict, nothing)]}, {"first": []}, body) as run:
+        await run.result(timeout=30)
+    assert ledger == ["fetch", "mail"]
+
+
 async def test_a_step_counts_as_renamed_although_another_graph_keeps_its_name(ledger, graph_of):
     async with graphs_in_turn(graph_of, ["charge", "charge"], ["charge", "charge:pay"]) as run:
         assert "name='charge'" in await reason_for_pause(run)

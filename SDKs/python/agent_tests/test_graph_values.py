@@ -3,14 +3,17 @@
 import dataclasses
 import functools
 import threading
+import uuid
 from typing import Any, TypedDict
 
 import numpy
 import pydantic
 import pytest
 from langchain_core.messages import ToolMessage
+from openai.types.chat import ChatCompletion
 
 import flotilla
+from flotilla import _encoding
 from flotilla.agents._langgraph_results import dump, load
 from flotilla.agents._merges import is_equal
 from shops import result_of
@@ -58,6 +61,30 @@ def test_neither_can_an_artifact():
 def test_an_attribute_that_its_class_rebuilds_is_no_loss():
     assert (receipt := Receipt(100)).tax == 20
     assert [each.total for each in load(dump([receipt, Invoice(total=5)]))] == [100, 5]
+
+
+class Folder(pydantic.BaseModel):
+    folders: list["Folder"] = []
+    _parent: Any = None
+    _id: uuid.UUID = pydantic.PrivateAttr(default_factory=uuid.uuid4)
+
+    def model_post_init(self, context):
+        for each in self.folders:
+            each._parent = self
+
+
+def test_a_model_may_refer_to_its_parent_and_draw_a_private_value(caplog):
+    _encoding.warn.cache_clear()
+    root = load(dump(Folder(folders=[Folder()])))
+    assert root.folders[0]._parent is root
+    assert "Folder draws another _id" in caplog.text
+    caplog.clear()
+
+
+def test_the_response_of_a_provider_may_lose_its_request_id():
+    response = ChatCompletion(id="a", choices=[], created=1, model="mock", object="chat.completion")
+    response._request_id = "request"
+    assert load(dump(response)).id == "a"
 
 
 async def test_a_step_may_return_a_part_of_the_state_that_holds_an_array():

@@ -1,6 +1,7 @@
 """Restores a value into the objects that a tool has changed, because the workflow may hold them by other names."""
 
 import collections
+import contextlib
 import copy
 import dataclasses
 import functools
@@ -26,7 +27,7 @@ from pydantic import BaseModel
 
 from .. import _converters
 from .._codec import has_same_json
-from .._encoding import encode
+from .._encoding import encode, warn
 from .._equal_values import has_zone, lost_behaviour
 from ..errors import Unencodable
 
@@ -34,6 +35,8 @@ from ..errors import Unencodable
 _NEW = "\n"
 #: The source of an object that is a constant of the application.
 _CONSTANT = "\t"
+#: The clients of providers set this on each response, for their logs.
+_REQUEST_ID = "_request_id"
 _IMMUTABLE = str | int | float | bytes | date | time | timedelta | Decimal | UUID | PurePath | None
 #: The mutable sequences.
 LISTS = (list, collections.deque)
@@ -322,32 +325,45 @@ def is_constant(container: object) -> bool:
     return not is_mutable(container) and copied(container, {}) is container
 
 
-def _lost_attribute(given: object, restored: object, path: str) -> str | None:
+def _is_drawn(model: object, name: str) -> bool:
+    """Whether each instance gets another value of a private attribute, such as a time."""
+    factory = getattr(getattr(model, "__private_attributes__", {}).get(name), "default_factory", None)
+    with contextlib.suppress(TypeError):
+        return factory is not None and first_difference(factory(), factory(), name) is not None
+    return False
+
+
+def _lost_attribute(given: object, restored: object, path: str, outer: tuple[int, ...]) -> str | None:
     """Compares what a model or a dataclass holds besides its fields. Its class may rebuild a cache or a client."""
     own = _unrecorded(given) if isinstance(given, BaseModel) or dataclasses.is_dataclass(type(given)) else {}
     others = attributes_of(restored) if own else {}
     for name, item in own.items():
-        if name.startswith("__") or isinstance(getattr(type(given), name, None), functools.cached_property):
+        is_cache = isinstance(getattr(type(given), name, None), functools.cached_property)
+        if is_cache or name.startswith("__") or name == _REQUEST_ID:
             continue
         try:
             encode(item)
         except Unencodable:
             if type(others.get(name)) is type(item):
                 continue
-        if found := first_difference(item, others.get(name), f"{path}.{name}"):
-            return found
+        if found := first_difference(item, others.get(name), f"{path}.{name}", outer):
+            if not _is_drawn(given, name):
+                return found
+            warn(f"a recorded {type(given).__name__} draws another {name} each time; if that matters, make it a field")
     return None
 
 
-def first_difference(given: Any, restored: Any, path: str) -> str | None:
-    """Returns the path of a part that a round trip has changed."""
+def first_difference(given: Any, restored: Any, path: str, outer: tuple[int, ...] = ()) -> str | None:
+    """Returns the path of a part that a round trip has changed. `outer` has the IDs of the objects around it."""
     if type(restored) is not type(given):
         # LangChain hands out text in a subclass of `str`.
         return None if isinstance(given, str) and given == restored else path
-    if lost := _lost_attribute(given, restored, path):
+    if id(given) in outer:
+        return None
+    if lost := _lost_attribute(given, restored, path, outer := (*outer, id(given))):
         return lost
     if (parts := all_parts_of(given)) and {*map(repr, parts)} == {*map(repr, others := all_parts_of(restored))}:
-        found = (first_difference(item, others.get(key), f"{path}.{key}") for key, item in parts.items())
+        found = (first_difference(item, others.get(key), f"{path}.{key}", outer) for key, item in parts.items())
         return next(filter(None, found), None)
     # NaN and arrays do not compare as equal.
     is_equal = repr(given) == repr(restored) or (

@@ -10,7 +10,7 @@ from .._execution import required
 from ._aliases import containers_of, is_mutable
 from ._members import all_members, public_members
 from ._replay import local, settled
-from ._shared_locks import Lock, is_busy, lent, released
+from ._shared_locks import Lock, is_awaited, is_busy, lent, released
 
 #: A list has the names of the asyncio locks that a tool takes.
 Access = Literal["reads", "appends", "writes"] | list[str] | None
@@ -75,6 +75,8 @@ class ContextLock:
             self._try()
             try:
                 await self._turn
+                if any(map(is_awaited, self.reserved)):
+                    await settled()
             except BaseException:
                 await self.__aexit__()
                 raise
@@ -88,8 +90,8 @@ class ContextLock:
 
     def has_waiters(self) -> bool:
         """During the turn: whether other calls wait for its end."""
-        is_awaited = any(not each._turn.done() and self._excludes(each) for each in self._queue)
-        return is_awaited or (self._outer is not None and self._outer.has_waiters())
+        is_blocking = any(not each._turn.done() and self._excludes(each) for each in self._queue)
+        return is_blocking or (self._outer is not None and self._outer.has_waiters())
 
     async def requeue(self) -> None:
         """During the turn: ends it, and takes another one behind the waiting calls."""

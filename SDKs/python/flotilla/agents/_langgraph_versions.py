@@ -86,7 +86,8 @@ class _Version:
             shape, time, retries = await decisions().fixed(f"graph:{self._position}", own, use)
             if shape == own[0]:
                 break
-            if _Shape(**shape).resembles(self._shape) and not is_undone(time, retries):
+            is_present = repr(former := _Shape(**shape)) in _by_shape()
+            if former.resembles(self._shape) and not is_present and not is_undone(time, retries):
                 formers.append(shape)
         # The first answer holds, because parallel graphs may later start in another order.
         formers = await decisions().fixed(f"former graphs:{digest(self._shape)}", formers, 0)
@@ -111,6 +112,10 @@ def _versions() -> weakref.WeakKeyDictionary[object, _Version]:
     return local("versions by graph", weakref.WeakKeyDictionary)
 
 
+def _by_shape() -> dict[str, _Version]:
+    return local("versions by shape", dict)
+
+
 def _running() -> _Version | None:
     return _versions().get(graphs[-1]) if in_workflow() and (graphs := running_graphs.get()) else None
 
@@ -118,7 +123,7 @@ def _running() -> _Version | None:
 async def note_graph() -> None:
     """Precedes each run of a graph."""
     for graph in running_graphs.get()[-1:]:
-        known, shape = local("versions by shape", dict[str, _Version]), _Shape.of(graph)
+        known, shape = _by_shape(), _Shape.of(graph)
         _versions()[graph] = version = known.setdefault(repr(shape), _Version(shape, len(known)))
         await version.find_formers()
 

@@ -13,7 +13,7 @@ from ._aliases import LISTS, Aliases, fill, parts_of
 from ._set_fields import set_fields
 
 MISSING = object()
-_REMEDY = "give the context an asyncio.Lock, and take that in the tool and in workflow code that makes such a change"
+_REMEDY = "take an asyncio.Lock of the context in the tool, and in workflow code that makes such a change"
 #: Makes a change, and returns the changed value. All conflicts are found before the first plan runs.
 Plan = Callable[[], Any]
 

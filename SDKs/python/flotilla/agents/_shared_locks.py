@@ -21,6 +21,8 @@ class _Use:
         self.is_taken_by_workflow = False
         #: The ends of the running tool calls that take it, or change what it guards.
         self.calls: list[asyncio.Future[None]] = []
+        #: The number of tasks that wait for those ends.
+        self.waiters = 0
         self.gate = asyncio.Lock()
 
 
@@ -33,8 +35,12 @@ def _after_calls(acquire: Any) -> Any:
     async def waiting(lock: Lock) -> Any:
         if (execution := running()) is not None and not execution.is_over:
             (use := _use_of(lock)).is_taken_by_workflow = True
-            while use.calls:
-                await asyncio.wait(use.calls)
+            use.waiters += 1
+            try:
+                while use.calls:
+                    await asyncio.wait(use.calls)
+            finally:
+                use.waiters -= 1
         return await acquire(lock)
 
     return waiting
@@ -47,6 +53,11 @@ for _kind in asyncio.Lock, asyncio.Semaphore:
 def is_busy(lock: Lock) -> bool:
     """Whether workflow code holds a lock, or is about to. The steps of other runs may hold one that it never takes."""
     return _use_of(lock).is_taken_by_workflow and bool(lock.locked() or lock._waiters)
+
+
+def is_awaited(lock: Lock) -> bool:
+    """Whether workflow code waits for tool calls before it takes a lock."""
+    return _use_of(lock).waiters > 0
 
 
 async def released(lock: Lock) -> None:
