@@ -16,6 +16,7 @@ import flotilla
 from flotilla import _encoding
 from flotilla.agents._langgraph_results import dump, load
 from flotilla.agents._merges import is_equal
+from flotilla.agents._pydantic_outputs import _recorded, _restored
 from shops import result_of
 from test_step_nodes import final_state, sequence
 
@@ -66,19 +67,30 @@ def test_an_attribute_that_its_class_rebuilds_is_no_loss():
 class Folder(pydantic.BaseModel):
     folders: list["Folder"] = []
     _parent: Any = None
-    _id: uuid.UUID = pydantic.PrivateAttr(default_factory=uuid.uuid4)
 
     def model_post_init(self, context):
         for each in self.folders:
             each._parent = self
 
 
+class Drive(Folder):
+    _id: uuid.UUID = pydantic.PrivateAttr(default_factory=uuid.uuid4)
+
+
 def test_a_model_may_refer_to_its_parent_and_draw_a_private_value(caplog):
     _encoding.warn.cache_clear()
-    root = load(dump(Folder(folders=[Folder()])))
+    root = load(dump(Drive(folders=[Folder()])))
     assert root.folders[0]._parent is root
-    assert "Folder draws another _id" in caplog.text
+    assert "Drive draws another _id" in caplog.text
     caplog.clear()
+
+
+def test_the_result_of_an_output_function_may_refer_to_its_parent():
+    def outline() -> Folder:
+        return Folder(folders=[Folder()])
+
+    root = _restored(outline, _recorded(outline, outline()))
+    assert root.folders[0]._parent is root
 
 
 def test_the_response_of_a_provider_may_lose_its_request_id():

@@ -76,7 +76,7 @@ def _recorded(function: object, result: object) -> dict[str, Any]:
     # Only the annotation has the arguments of a generic class.
     forms: dict[str, Callable[[object], Any]] = {"result": with_classes, "annotated": lambda each: parse(encode(each))}
     for key, as_json in forms.items():
-        with contextlib.suppress(ValueError, TypeError, NameError, Unencodable):
+        with contextlib.suppress(ValueError, TypeError, NameError, RecursionError, Unencodable):
             if first_difference(result, back := _restored(function, outcome := {key: as_json(result)}), key) is None:
                 return outcome | lost_set_fields(result, back)
     raise Unencodable(
