@@ -15,7 +15,7 @@ from langgraph.types import Command, Send
 
 import flotilla
 from flotilla.langgraph import tool
-from shops import deployed, events_of, evict, reason_for_pause
+from shops import deploy, deployed, echo, events_of, evict, reason_for_pause
 from test_step_nodes import final_state, nothing, sequence
 
 pytestmark = pytest.mark.flotilla
@@ -338,3 +338,44 @@ async def test_a_run_pauses_if_a_step_that_is_no_longer_a_node_has_recorded_more
     price = flotilla.step(lambda state: Command(update={"cents": 70}), name="price")
     async with deployment(lambda wrap: sequence(dict, wrap(price)), lambda step: step, caller_of) as run:
         assert "step 'price' was recorded as a node" in await reason_for_pause(run)
+
+
+@pytest.mark.parametrize("data", [{"flotilla.node": "a", "update": {"cents": 0}}, {"flotilla.node": "a"}])
+async def test_outside_data_is_not_taken_for_the_record_of_a_node(data):
+    async def body(settings, wait):
+        results.append(await echo(data))
+        await wait()
+        return []
+
+    results = []
+    async with deployed({}, {}, body) as run:
+        await run.result(timeout=30)
+    assert results == [data, data]
+
+
+@pytest.mark.parametrize("renamed", ["step", "key"])
+async def test_an_accepted_rename_does_not_pause_the_run_again(renamed, ledger, step_named, caplog):
+    settings = collections.UserDict(step="charge", key="discount")
+
+    @flotilla.workflow
+    async def order() -> None:
+        redeem = flotilla.step(lambda state: {settings["key"]: 20}, name="redeem")
+        schema = TypedDict("State", {settings["key"]: int})
+        graph = sequence(schema, caller_of(redeem), step_named(settings["step"])).compile()
+        for turn in range(3):
+            await graph.ainvoke({})
+            await flotilla.agents.approval(f"turn {turn}")
+
+    async with asyncio.timeout(30), flotilla.Node([order], memory=True) as node:
+        run = await node.start(order)
+        await deploy(run, lambda: settings.update({renamed: "renamed"}))
+        assert "nondeterminism" in await reason_for_pause(run)
+        await run.resume(accept=True)
+        for count in 2, 3:
+            request = (await events_of(run, flotilla.agents.ApprovalRequest, count))[-1]
+            await evict(run)
+            await flotilla.agents.answer(run, request.id, True)
+            await run.resume()
+        await run.result()
+    assert ledger == (["charge", *["renamed"] * 3] if renamed == "step" else ["charge"] * 3)
+    caplog.clear()

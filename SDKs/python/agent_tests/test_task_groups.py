@@ -107,6 +107,15 @@ async def test_a_running_tool_finishes_in_an_inner_group(code):
     assert till.log == ["began", "paid"]
 
 
+async def fail_map_and_pass_time(run, till):
+    await end_sibling(run, till, "fail")
+    await run._session.skip(601)
+    await end_sibling(run, till, "fail")
+    till.may_end.set()
+    with pytest.raises(flotilla.RunFailed):
+        await run.result(timeout=30)
+
+
 async def test_the_timeout_of_one_agent_in_a_failed_map_does_not_interrupt_another():
     async def work():
         async with asyncio.TaskGroup() as group:
@@ -118,12 +127,7 @@ async def test_the_timeout_of_one_agent_in_a_failed_map_does_not_interrupt_anoth
     asks = [SHOPS["openai-agents"](each.pay) for each in (till, limited)]
     async with started(lambda _: in_map(work)) as run:
         await limited.began.wait()
-        await end_sibling(run, till, "fail")
-        await run._session.skip(601)
-        await end_sibling(run, till, "fail")
-        till.may_end.set()
-        with pytest.raises(flotilla.RunFailed):
-            await run.result(timeout=30)
+        await fail_map_and_pass_time(run, till)
     assert (limited.log, till.log) == (["began"], ["began", "paid"])
 
 
@@ -134,12 +138,7 @@ async def test_another_timer_of_a_failed_map_does_not_interrupt_the_tool():
 
     ask = SHOPS["openai-agents"]((till := Till()).pay, at_most_once=True)
     async with started(lambda _: in_map(work)) as run:
-        await end_sibling(run, till, "fail")
-        await run._session.skip(601)
-        await end_sibling(run, till, "fail")
-        till.may_end.set()
-        with pytest.raises(flotilla.RunFailed):
-            await run.result(timeout=30)
+        await fail_map_and_pass_time(run, till)
     assert till.log == ["began", "paid"]
 
 

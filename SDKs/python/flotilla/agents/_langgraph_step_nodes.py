@@ -18,6 +18,7 @@ from .._execution import Execution, in_workflow, required
 from .._steps import Step
 from ..errors import FlotillaError, StepFailed, Unencodable, WrongState
 from ._calls import seeing_originals
+from ._decisions import decisions
 from ._errors import CallFailed, restore, without_inputs
 from ._events import has_large_number
 from ._langgraph_configs import ConfigCopies, discard, is_for_graph
@@ -28,6 +29,7 @@ from ._langgraph_results import dump, load
 from ._langgraph_states import GivenState, StateCopies, commands_in, has_members
 from ._langgraph_versions import bound_function, check_step, routers_of
 from ._links import links_in, with_links
+from ._replay import digest, local
 
 #: Has the node's name in a recorded result. One from before the import of the adapter lacks it.
 _KEY = "flotilla.node"
@@ -43,11 +45,21 @@ def is_node(step: Step[..., Any]) -> bool:
     return hasattr(step.function, _KEY)
 
 
+async def _was_node(name: str, place: object, is_one_now: bool) -> bool:
+    """Whether a graph has called a step from that place. A plain step may return outside data with `_KEY`."""
+    known, key = local("steps as nodes", dict[str, bool]), f"step as node:{digest([name, place])}"
+    if key not in known:
+        known[key] = await decisions().fixed(key, is_one_now, 0)
+    return known[key]
+
+
 async def as_plain_result(step: Step[..., Any], args: object, kwargs: object, payload: bytes) -> bytes:
     """Follows each step, which may have been a node before a deploy."""
     if not payload.startswith(_START) or is_node(step):
         return payload
-    if (recorded := json.loads(payload)).keys() - {_KEY, "names"} != {"update"}:
+    if not await _was_node(step.name, (recorded := json.loads(payload))[_KEY], is_one_now=False):
+        return payload
+    if recorded.keys() - {_KEY, "names"} != {"update"}:
         await required("a step").pause_and_wait(
             f"step '{step.name}' was recorded as a node or a task of a graph, and its result does not suit a plain "
             "call; roll back and resume the run, or guard the change with 'patched'"
@@ -102,6 +114,7 @@ class _NodeCall:
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
         if not self._is_task:
             await check_step(self._step.name)
+        await _was_node(self._step.name, self._place, is_one_now=True)
         try:
             recorded = await self._recording_step()(*args, **kwargs)
         except (StepFailed, CallFailed) as failure:

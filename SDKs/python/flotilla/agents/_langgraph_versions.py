@@ -28,9 +28,9 @@ def routers_of(graph: Any) -> Iterator[Any]:
         yield from branches.values()
 
 
-def bound_function(runnable: object) -> functools.partial[Any]:
+def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
     """Returns that of a node, a router or a task, with the arguments that the application has bound."""
-    function: Any = getattr(runnable, "func", None) or getattr(runnable, "afunc", None) or runnable
+    function: Any = runnable.func or runnable.afunc
     return function if isinstance(function, functools.partial) else functools.partial(function)
 
 

@@ -1,6 +1,7 @@
 """Merges a tool's changes with those that the context has had since the tool was called."""
 
 import collections
+import contextlib
 import dataclasses
 from collections.abc import Callable
 from typing import Any, NoReturn
@@ -10,6 +11,7 @@ from .._encoding import encode, warn
 from .._equal_values import SCALARS
 from ..errors import Unencodable, WrongState
 from ._aliases import LISTS, Aliases, fill, parts_of
+from ._replay import digest
 from ._set_fields import set_fields
 
 MISSING = object()
@@ -51,6 +53,13 @@ def is_equal(one: object, other: object) -> bool:
         )
     except Unencodable:
         return True
+
+
+def _have_equal_item(one: list[Any], other: list[Any]) -> bool:
+    with contextlib.suppress(Unencodable):
+        first, second = ({digest(parse(encode(each))) for each in items} for items in (one, other))
+        return not first.isdisjoint(second)
+    return False
 
 
 def is_unchanged(base: object, new: object) -> bool:
@@ -112,7 +121,7 @@ class Merge:
             return (at := f"{path}/{index}") not in self.moves and self.aliases.holds(at, current[index])
 
         size = len(base)
-        if self.may_check and any(is_equal(own, other) for own in new[size:] for other in current[size:]):
+        if self.may_check and len(current) > size and _have_equal_item(new[size:], current[size:]):
             warn(
                 f"a tool and parallel code have both appended an equal item to {path} of the context, and the tool "
                 f"has not seen the other one; if that has repeated an effect, {_REMEDY}"
