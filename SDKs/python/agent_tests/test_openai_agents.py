@@ -175,6 +175,17 @@ async def test_an_mcp_server_runs_in_steps() -> None:
         assert "plenty" in await result_of(output(shop(mcp_servers=[mcp_server(mcp)])), "stock")
 
 
+async def test_the_events_of_an_mcp_call_have_the_id_of_its_approval() -> None:
+    async with MCPServerStdio({"command": sys.executable, "args": [mcp_shop.__file__]}, require_approval=True) as mcp:
+        agent = shop(mcp_servers=[mcp_server(mcp)])
+        async with started(output(agent), "stock") as running:
+            (request,) = await events_of(running, ApprovalRequest, 1)
+            await answer(running, request.id, True)
+            await running.result(timeout=30)
+            shown = await events_of(running, flotilla.agents.ToolCall | flotilla.agents.ToolResult)
+    assert [each.call_id for each in shown] == [request.call_id] * 2
+
+
 async def test_a_trace_is_exported_once() -> None:
     class Exporter(list[Any]):
         export = list.extend

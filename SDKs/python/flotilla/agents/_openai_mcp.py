@@ -16,6 +16,7 @@ from ..errors import InvalidInput
 from ._agent_runs import enclosing_origin, interrupted
 from ._calls import Options, call_tool, check_plain_call, record
 from ._connections import guard_connections
+from ._decisions import OpenCall, starting_call
 from ._equal_requests import occasion
 from ._events import ToolCall
 from ._mcp_errors import lost_answer
@@ -75,6 +76,14 @@ def _unless_answered(retry: Retry) -> Callable[[Any], bool]:
     return lambda error: lost_answer(error) is not None and (retry.retry_if is None or retry.retry_if(error))
 
 
+def _call_id(tool: str) -> str:
+    """A server does not learn the model's ID of a call, and workflow code may call it directly."""
+    made = starting_call.get()
+    if isinstance(made, OpenCall) and "step" in made.decisions and made.call.name.endswith(tool):
+        return made.call.call_id
+    return f"mcp-{current_run().execution}-{count('mcp')}"
+
+
 def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool = False, stream: bool = True) -> S:
     """Makes steps of a server's requests, and returns it. Connect it outside the workflow."""
     from mcp import types
@@ -103,8 +112,7 @@ def mcp_server(server: S, /, *, retry: Retry | None = None, at_most_once: bool =
         if not in_workflow():
             check_plain_call(tool_name, options)
             return await call_plainly(tool_name, arguments, *args, **kwargs)
-        # A server does not learn the model's ID of the call.
-        started = ToolCall(f"mcp-{current_run().execution}-{count('mcp')}", tool_name, arguments)
+        started = ToolCall(_call_id(tool_name), tool_name, arguments)
         result = await call_tool(
             started,
             request,
