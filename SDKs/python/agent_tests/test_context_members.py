@@ -6,6 +6,7 @@ import contextlib
 import contextvars
 import dataclasses
 import datetime
+import enum
 import functools
 import types
 from typing import Any, NamedTuple
@@ -599,3 +600,30 @@ async def test_a_sibling_change_is_no_change_of_a_helper_that_refers_to_the_cont
     ask = asker("openai-agents", act, 2)
     _encoding.warn.cache_clear()
     assert await result_of(shop) == ["0", "1"]
+
+
+class Priority(enum.StrEnum):
+    HIGH = "high"
+
+
+@dataclasses.dataclass
+class Ticket:
+    facts: dict[str, Any]
+
+
+@pytest.mark.parametrize("kind", [types.SimpleNamespace, Ticket])
+@pytest.mark.parametrize("is_nested", [False, True])
+async def test_a_text_that_a_tool_turns_into_an_enum_comes_back_as_one(kind: Any, is_nested: bool) -> None:
+    def facts_of(context: Any) -> dict[str, Any]:
+        return context.facts["ticket"].facts if is_nested else context.facts
+
+    async def act(context: Any, number: int) -> None:
+        facts_of(context)["priority"] = Priority(facts_of(context)["priority"])
+
+    async def shop(_: str) -> bool:
+        facts: Any = {"priority": "high"}
+        await ask(context := kind(facts={"ticket": Ticket(facts)} if is_nested else facts))
+        return facts_of(context)["priority"] is Priority.HIGH
+
+    ask = asker("openai-agents", act, 1)
+    assert await result_of(shop) is True

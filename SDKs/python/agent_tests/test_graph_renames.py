@@ -379,3 +379,65 @@ async def test_an_accepted_rename_does_not_pause_the_run_again(renamed, ledger, 
         await run.result()
     assert ledger == (["charge", *["renamed"] * 3] if renamed == "step" else ["charge"] * 3)
     caplog.clear()
+
+
+@pytest.mark.parametrize("added", ["node", "call"])
+async def test_a_branch_does_not_get_the_record_of_another_after_an_added_step(added, ledger, caplog):
+    bob_has_ended = asyncio.Event()
+
+    @flotilla.step
+    async def enrich(state):
+        if state["name"] == "ann":
+            await bob_has_ended.wait()
+        return state | {"is_new": True}
+
+    @flotilla.step
+    async def end() -> None:
+        bob_has_ended.set()
+
+    async def release(state):
+        if "is_new" in state:
+            await end()
+
+    mail = flotilla.step(lambda state: ledger.append(state["name"]), name="mail")
+
+    def build(is_new):
+        first = (enrich if added == "node" else caller_of(enrich)) if is_new else nothing
+        branch = sequence(dict, first, mail, release).compile()
+
+        async def work(state):
+            await branch.ainvoke(state)
+
+        builder = StateGraph(dict).add_node(work)
+        return builder.add_conditional_edges(START, lambda state: [Send("work", {"name": n}) for n in ("ann", "bob")])
+
+    async with deployment(build, False, True) as run:
+        assert "parallel branch" in await reason_for_pause(run)
+    assert sorted(ledger) == ["ann", "bob"]
+    caplog.clear()
+
+
+async def test_a_step_that_a_deploy_adds_to_later_branches_pauses_no_replay(ledger, step_named):
+    settings = collections.UserDict(steps="mail")
+
+    async def wait(state):
+        await flotilla.agents.approval("deploy")
+
+    @flotilla.workflow
+    async def order() -> None:
+        builder, names = sequence(dict, wait), settings["steps"].split()
+        for name in names:
+            builder.add_node(name, step_named(name))
+        builder.add_conditional_edges("0", lambda state: [Send(each, {"name": each}) for each in names])
+        await builder.compile().ainvoke({})
+        await wait({})
+
+    async with asyncio.timeout(30), flotilla.Node([order], memory=True) as node:
+        run = await node.start(order)
+        await deploy(run, lambda: settings.update(steps="mail print"))
+        request = (await events_of(run, flotilla.agents.ApprovalRequest, 2))[-1]
+        await evict(run)
+        await flotilla.agents.answer(run, request.id, True)
+        await run.resume()
+        await run.result()
+    assert sorted(ledger) == ["mail", "print"]

@@ -1,12 +1,18 @@
 """A graph has the same state whether or not its nodes are steps, also if they share and edit its objects."""
 
+import collections
+import copy
 import dataclasses
+import datetime
+import enum
 import operator
 from typing import Annotated, Any, TypedDict
+from zoneinfo import ZoneInfo
 
 import pydantic
 import pytest
 from langchain_core.documents import Document
+from langgraph.func import task
 from langgraph.types import Command, Send
 from pydantic_core import to_jsonable_python
 
@@ -101,3 +107,120 @@ async def test_an_object_that_a_router_sends_stays_that_of_the_state():
 @pytest.mark.parametrize("schema", [PlainBilling, BillingModel])
 async def test_an_edit_is_kept_if_the_step_returns_an_instance_of_the_state(schema):
     await check(lambda wrap: sequence(schema, wrap(void)))
+
+
+class Job(pydantic.BaseModel):
+    tries: int = 0
+    _is_locked: bool = False
+
+
+def count_try(job):
+    members = job if isinstance(job, dict) else vars(job)
+    members["tries"] += 1
+    members.pop("lease", None)
+
+
+def log_try(job):
+    count_try(job)
+    return {"log": [job]}
+
+
+def fan_out(node, jobs):
+    def retry(state):
+        return [Send("work", each) for each in state["invoices"] if dict(each)["tries"] < 2]
+
+    builder = sequence(Billing, lambda state: {"invoices": jobs()}, lambda state: None).add_node("work", node)
+    return builder.add_conditional_edges("1", retry).add_edge("work", "1")
+
+
+@pytest.mark.parametrize("node", [count_try, log_try])
+@pytest.mark.parametrize("job", [Job, lambda: {"tries": 0, "lease": "old"}])
+async def test_an_assignment_reaches_the_object_that_a_router_has_sent(job, node):
+    await check(lambda wrap: fan_out(wrap(node), lambda: [job(), job()]))
+
+
+async def test_an_assignment_to_a_private_attribute_of_a_sent_object_is_refused():
+    graph = fan_out(flotilla.step(lambda job: setattr(job, "_is_locked", True), name="lock"), lambda: [Job()])
+    with pytest.raises(flotilla.RunFailed, match="_is_locked"):
+        await result_of(lambda _: graph.compile().ainvoke({}))
+
+
+class Priority(enum.StrEnum):
+    HIGH = "high"
+
+
+def rotate(state):
+    state["current"].move_to_end(next(iter(state["current"])))
+    return {"current": state["current"]}
+
+
+def rotate_copy(state):
+    return rotate({"current": state["current"].copy()})
+
+
+def parse(state):
+    state["current"]["ann"] = Priority(state["current"]["ann"])
+    return {"current": state["current"]}
+
+
+@pytest.mark.parametrize("node", [rotate, rotate_copy, parse])
+async def test_an_edit_of_only_an_order_or_a_type_reaches_the_graph(node):
+    def start(state):
+        return {"current": collections.OrderedDict(ann="high", bob="low")}
+
+    await check(lambda wrap: sequence(Billing, start, wrap(node), lambda state: {"log": [repr(state["current"])]}))
+
+
+async def test_an_edit_of_only_a_type_is_refused_if_the_update_lacks_it():
+    graph = sequence(Billing, flotilla.step(lambda state: parse(state) and None, name="parse")).compile()
+    with pytest.raises(flotilla.RunFailed, match="has changed its input in place"):
+        await result_of(lambda _: graph.ainvoke({"current": {"ann": "high"}}))
+
+
+@dataclasses.dataclass(frozen=True)
+class Ticket:
+    priority: Any
+
+
+class Names(list):
+    pass
+
+
+NOON = datetime.datetime(2030, 1, 1, 12, tzinfo=datetime.UTC)
+#: A value, and another with the same JSON.
+LOOKALIKES = [
+    ("high", Priority.HIGH),
+    (Ticket("high"), Ticket(Priority.HIGH)),
+    (collections.deque([1]), collections.deque([1], 3)),
+    (collections.defaultdict(int), collections.defaultdict(list)),
+    (NOON, NOON.astimezone(ZoneInfo("UTC"))),
+    (["ann"], Names(["ann"])),
+]
+
+
+@pytest.mark.parametrize("place", ["edit", "result", "task"])
+@pytest.mark.parametrize(("old", "new"), LOOKALIKES, ids=lambda each: type(each).__name__)
+async def test_a_value_with_the_same_json_arrives(old, new, place):
+    @flotilla.step
+    def edit(state):
+        if place == "result":
+            return {"current": {"value": new}}
+        state["current"]["value"] = new
+        return {"current": state["current"]}
+
+    async def caller(state):
+        return await task(edit)(state)
+
+    async def ask(script):
+        graph = sequence(Billing, caller if place == "task" else edit).compile()
+        value = (await graph.ainvoke({"current": {"value": copy.copy(old)}}))["current"]["value"]
+        return [type(value).__name__, repr(value)]
+
+    assert await result_of(ask) == [type(new).__name__, repr(new)]
+
+
+async def test_a_task_that_edits_its_argument_returns_a_plain_dict():
+    async def caller(state):
+        return {"current": type(await task(flotilla.step(pay))({"current": {"tries": 0}})).__name__}
+
+    assert (await result_of(lambda _: sequence(Billing, caller).compile().ainvoke({})))["current"] == "dict"

@@ -357,9 +357,12 @@ def first_difference(given: Any, restored: Any, path: str, outer: tuple[int, ...
     """Returns the path of a part that a round trip has changed. `outer` has the IDs of the objects around it."""
     if type(restored) is not type(given):
         # LangChain hands out text in a subclass of `str`.
-        return None if isinstance(given, str) and given == restored else path
+        is_text = isinstance(given, str) and not isinstance(given, Enum) and not isinstance(restored, Enum)
+        return None if is_text and given == restored else path
     if id(given) in outer:
         return None
+    if isinstance(given, collections.OrderedDict) and [*given] != [*restored]:
+        return path
     if lost := _lost_attribute(given, restored, path, outer := (*outer, id(given))):
         return lost
     if (parts := all_parts_of(given)) and {*map(repr, parts)} == {*map(repr, others := all_parts_of(restored))}:

@@ -35,6 +35,10 @@ def losses_of(value: Any, back: Any) -> dict[str, Any]:
     elif type(value) in _MAPPINGS:
         (empty := copy.copy(value)).clear()
         losses["empty"] = with_classes(empty)
+        # The serializer ignores `move_to_end`.
+        if isinstance(back, dict) and back.keys() == value.keys() and [*back] != [*value]:
+            places = {key: place for place, key in enumerate(back)}
+            losses["order"] = [places[key] for key in value]
     if all_parts_of(value) and (losses or type(value) is type(back)):
         return losses | _losses_of_parts(value, back)
     if not losses and first_difference(value, back, "value") and not _has_hidden_part(value):
@@ -107,6 +111,9 @@ def repaired(value: Any, losses: dict[str, Any]) -> Any:
     if "maxlen" in losses and isinstance(value, collections.deque):
         return collections.deque(value, losses["maxlen"])
     if "empty" in losses and isinstance(value, dict):
-        (mapping := from_classes(losses["empty"])).update(value)
+        items = [*value.items()]
+        (mapping := from_classes(losses["empty"])).update(
+            dict(items[place] for place in losses["order"]) if "order" in losses else value
+        )
         return mapping
     return value

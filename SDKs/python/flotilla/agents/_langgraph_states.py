@@ -22,18 +22,18 @@ from ._langgraph_edit_log import Edit, content_of, edits_of, edits_since, note_e
 from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
 from ._members import assign, encoded_members, is_client, public_members
 from ._merges import MISSING, Merge, is_equal
-from ._outlines import is_opaque, outline
+from ._outlines import exact_data, is_opaque, outline
 from ._replay import local
 from ._untyped import behaves_alike, from_classes, with_classes
 
 
-class _SharingUpdate(dict[str, Any]):
+class SharingUpdate(dict[str, Any]):
     """`ToolNode` copies each update at once. The copy would lack the edits of the calls that end later."""
 
     shared: Collection[object] = ()
 
-    def __deepcopy__(self, memo: dict[int, Any]) -> "_SharingUpdate":
-        own = _SharingUpdate(copy.deepcopy(dict(self), memo | {id(each): each for each in self.shared}))
+    def __deepcopy__(self, memo: dict[int, Any]) -> "SharingUpdate":
+        own = SharingUpdate(copy.deepcopy(dict(self), memo | {id(each): each for each in self.shared}))
         own.shared = self.shared
         return own
 
@@ -95,7 +95,7 @@ class GivenState:
                 updates[place][name] = own
         for each in commands_in(result):
             if isinstance(each.update, dict):
-                object.__setattr__(each, "update", update := _SharingUpdate(each.update))
+                object.__setattr__(each, "update", update := SharingUpdate(each.update))
                 update.shared = [*self._members.values(), *assigned]
 
 
@@ -131,6 +131,7 @@ class StateCopies:
         self._before = {name: _content(item) for name, item in self.copies.items()}
         self._unwatched, self._members = _unwatched(self.copies), members_in(self.copies)
         self._encoded = encoded_members(self._members)
+        self._exact = {path: exact_data(self._members[path]) for path in self._encoded}
         self._held = {name: _parts(item) for name, item in self.copies.items() if has_members(item)}
         self._aliases = Aliases(self._members)
 
@@ -139,9 +140,12 @@ class StateCopies:
         updates = [item for each in commands_in(result) for item in each._update_as_tuples()]
         names = {name for name, _ in updates}
         carried = [_content(value) for _, value in updates]
+        # JSON does not show that a text has become an enum or a date.
+        edited = {path for path, data in self._exact.items() if exact_data(self._members[path]) != data}
         for argument, before in self._before.items():
             after = _content(self.copies[argument])
             changed = {name for name in before | after if before.get(name) != after.get(name)}
+            changed |= {name for name in after if f"{argument}.{name}" in edited}
             # The tool may have got one member of the state, whose name is unknown here.
             is_carried = changed <= names or any(
                 each == after or all(name in each and each[name] == after.get(name) for name in changed)
@@ -158,7 +162,7 @@ class StateCopies:
         for path, data in _unwatched(self.copies).items():
             if self._unwatched.get(path, data) != data:
                 warn(f"{path} has changed while {caller} ran, and a replay will lack that; {remedy}")
-        return [*self._edits(caller, result), *self._assignments(result)]
+        return [*self._edits(caller, result, edited), *self._assignments(result)]
 
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
         """Returns the result to record, and what `with_messages` needs."""
@@ -172,11 +176,12 @@ class StateCopies:
             for place, update in enumerate(_updates(result) if new else ()):
                 yield from ([argument, place, k, None] for k, v in new.items() if is_equal(update.get(k, MISSING), v))
 
-    def _edits(self, caller: str, result: object) -> Iterator[list[Any]]:
+    def _edits(self, caller: str, result: object, edited: set[str]) -> Iterator[list[Any]]:
         """An edited member is recorded apart if no update equals it, because later calls must see the edit."""
 
         after = encoded_members({path: self._members[path] for path in self._encoded}) if commands_in(result) else {}
-        changed, carried = {path: data for path, data in after.items() if data != self._encoded[path]}, set[str]()
+        changed = {path: data for path, data in after.items() if data != self._encoded[path] or path in edited}
+        carried = set[str]()
         moves = self._aliases.moves({path: self._members[path] for path in changed}) if changed else {}
         for place, update in enumerate(_updates(result) if changed else ()):
             for name, data in encoded_members({k: v for k, v in update.items() if not is_conversation(v)}).items():

@@ -26,9 +26,12 @@ from ._langgraph_messages import has_references, with_messages
 from ._langgraph_renames import channels, check_names, names_in, names_of_route
 from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_graphs, running_node
 from ._langgraph_results import dump, load
-from ._langgraph_states import GivenState, StateCopies, commands_in, has_members
+from ._langgraph_sends import Branches
+from ._langgraph_sent_inputs import assignments, is_sent, repeat
+from ._langgraph_states import GivenState, SharingUpdate, StateCopies, commands_in, has_members
 from ._langgraph_versions import bound_function, check_step, routers_of
 from ._links import links_in, with_links
+from ._outlines import exact_data
 from ._replay import digest, local
 
 #: Has the node's name in a recorded result. One from before the import of the adapter lacks it.
@@ -59,7 +62,7 @@ async def as_plain_result(step: Step[..., Any], args: object, kwargs: object, pa
         return payload
     if not await _was_node(step.name, (recorded := json.loads(payload))[_KEY], is_one_now=False):
         return payload
-    if recorded.keys() - {_KEY, "names"} != {"update"}:
+    if recorded.keys() - {_KEY, "names", "branch"} != {"update"}:
         await required("a step").pause_and_wait(
             f"step '{step.name}' was recorded as a node or a task of a graph, and its result does not suit a plain "
             "call; roll back and resume the run, or guard the change with 'patched'"
@@ -70,7 +73,8 @@ async def as_plain_result(step: Step[..., Any], args: object, kwargs: object, pa
 def _dump(name: str, result: object) -> Any:
     """Plain JSON stays readable on the run's page."""
     with contextlib.suppress(TypeError, ValueError):
-        if repr(plain := json.loads(json.dumps(result))) == repr(result) and not has_large_number(plain):
+        plain = json.loads(json.dumps(result))
+        if repr(plain) == repr(result) and exact_data(plain) == exact_data(result) and not has_large_number(plain):
             return {"update": plain}
     try:
         return dump(result)
@@ -91,7 +95,7 @@ def _uniform(result: object) -> object:
 
 
 def _is_disposable(node: RunnableCallable, input: object) -> bool:
-    """Whether LangGraph has built an input for this call alone, as it does from the members of a state."""
+    """Whether a step may assign the members of its input. LangGraph builds that of a state for each call."""
     with contextlib.suppress(KeyError, TypeError):
         if running_node.get()["configurable"]["__pregel_read"](["__root__"]).get("__root__") is input:
             return False
@@ -106,14 +110,20 @@ class _NodeCall:
         routers = (each for graph in running_graphs.get()[-1:] for each in routers_of(graph))
         self._router = next((each for each in routers if each.path is node), None)
         #: Several nodes may share a function, and differ in its object.
-        self._place = place_of_node(running_node.get() or {}, step.name if self._router else str(node.name))
+        self._place = place_of_node(
+            config := running_node.get() or {"metadata": {}}, step.name if self._router else str(node.name)
+        )
         #: The result of a `@task` goes to its caller, and not to the graph.
         self._channels, self._is_task = channels(), node.explode_args
-        self._is_disposable = _is_disposable(node, next(iter(given.values()), None))
+        self._is_disposable = _is_disposable(node, input := next(iter(given.values()), None))
+        has_own_input = not (self._is_task or self._router)
+        self._is_sent = has_own_input and self._is_disposable and has_members(input) and is_sent(config)
+        self._branches = Branches(config)
+        self._marks = self._branches.marks()
 
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
         if not self._is_task:
-            await check_step(self._step.name)
+            await check_step(self._step.name, is_in_branch=any(size > 1 for size, _ in self._marks))
         await _was_node(self._step.name, self._place, is_one_now=True)
         try:
             recorded = await self._recording_step()(*args, **kwargs)
@@ -126,6 +136,7 @@ class _NodeCall:
             raise problem from failure
         if isinstance(recorded, dict) and _KEY in recorded:
             self._check_place(recorded[_KEY])
+            self._check_branch(recorded)
             return self._restored(recorded)
         what = f"the result of step '{self._step.name}'"
         return await required("a node").decode(self._step._result.decode, encode(recorded), what)
@@ -135,6 +146,19 @@ class _NodeCall:
             required("a node").doubt(
                 f"node '{self._place}' would get an outcome of step '{self._step.name}' that was recorded for node "
                 f"'{recorded}', which is right only if that node was renamed"
+            )
+
+    @functools.cached_property
+    def _input(self) -> str:
+        return digest(self._step._describer.describe((*self._state.bases.values(),), {}))
+
+    def _check_branch(self, recorded: dict[str, Any]) -> None:
+        """The engine matches calls by their order if a deploy has changed their arguments."""
+        marks, input = recorded.get("branch", ([], None))
+        if self._branches.replace_others(marks) and input != self._input:
+            required("a node").doubt(
+                f"step '{self._step.name}' would get an outcome that was recorded for another parallel branch, because "
+                "a deploy has changed both the input and the order of their calls"
             )
 
     def _recording_step(self) -> Step[..., Any]:
@@ -163,7 +187,9 @@ class _NodeCall:
 
         def checked(value: object) -> Any:
             configs.check()
-            return self._recorded(value if self._is_task or "__root__" in self._channels else _uniform(value), copies)
+            return self._recorded(
+                value if self._is_task or "__root__" in self._channels else _uniform(value), copies, own
+            )
 
         copies = StateCopies(self._state, is_alone=True)
         configs = ConfigCopies("return that in the state, or change it in a tool")
@@ -192,11 +218,11 @@ class _NodeCall:
                 raise
             raise CallFailed(error, {}, self._place) from without_inputs(error)
 
-    def _recorded(self, result: object, copies: StateCopies) -> Any:
+    def _recorded(self, result: object, copies: StateCopies, arguments: dict[str, Any]) -> Any:
         name, commands = self._step.name, _as_commands(result)
         if copies.conversations.are_moved():
             raise WrongState(
-                f"step '{name}' has inserted, moved or removed messages in place, which their reducer would ignore; "
+                f"step '{name}' has inserted, moved or removed messages in place, which a reducer would ignore; "
                 "build a new list, or return a RemoveMessage"
             )
         try:
@@ -207,8 +233,12 @@ class _NodeCall:
         names = names_of_route(result, self._router, known) if self._router else names_in(commands, known)
         commands, places = copies.with_references(commands)
         recorded = {_KEY: self._place} | _dump(name, commands.update if isinstance(commands, _Update) else commands)
-        details = {"edits": edits, "places": places, "links": links_in(result, copies.copies, has_references)}
-        return recorded | {key: item for key, item in (details | {"names": names}).items() if item}
+        given, assigned = dict(copies.copies), []
+        for key in [*given][:1] if self._is_sent else ():
+            given[key], assigned = arguments[key], assignments(name, given[key], arguments[key])
+        details: dict[str, Any] = {"edits": edits, "places": places, "links": links_in(result, given, has_references)}
+        details |= {"names": names, "assigned": assigned, "branch": [self._marks, self._input] if self._marks else None}
+        return recorded | {key: item for key, item in details.items() if item}
 
     def _restored(self, recorded: dict[str, Any]) -> Any:
         name = f"step '{self._step.name}'"
@@ -218,7 +248,10 @@ class _NodeCall:
             commands = with_messages(name, commands, places, self._state.bases)
         if edits := recorded.get("edits"):
             self._state.merge(name, commands, edits, object(), (config := running_node.get()) and run_of(config))
+        if assigned := recorded.get("assigned"):
+            repeat(assigned, next(iter(self._state.given.values())))
         result = commands.update if isinstance(commands, _Update) else commands
+        result = dict(result) if isinstance(result, SharingUpdate) else result
         return with_links(result, recorded.get("links", {}), self._state.given, has_references)
 
 

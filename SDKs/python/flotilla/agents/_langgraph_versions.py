@@ -94,11 +94,16 @@ class _Version:
         self._formers = [_Shape(**each) for each in formers]
         self.lost_keys = {key for each in self._formers for key in each.keys}.difference(self._shape.keys)
 
-    async def check_step(self, name: str) -> None:
+    async def check_step(self, name: str, is_in_branch: bool) -> None:
         if name in self._called:
             return
         fixed, key = decisions().fixed, self._shape.key_of(name)
         for former in (each for each in self._formers or () if name not in each.steps):
+            if is_in_branch and former.steps and await fixed(f"added {key}", required("a node").is_replaying, 0):
+                required("a node").doubt(
+                    f"step '{name}' is new in a parallel branch that has recorded steps; if it changes both their "
+                    "input and their order, one of them may repeat"
+                )
             for lost in (each for each in former.steps if each not in self._shape.steps):
                 if await fixed(former.key_of(lost), [key, name], 0) is True:
                     _doubt(lost, name)
@@ -128,10 +133,10 @@ async def note_graph() -> None:
         await version.find_formers()
 
 
-async def check_step(name: str) -> None:
+async def check_step(name: str, *, is_in_branch: bool) -> None:
     """Precedes each call of a step as a node or a router."""
     if (version := _running()) is not None:
-        await version.check_step(name)
+        await version.check_step(name, is_in_branch)
 
 
 def _keys_in(value: object) -> Iterator[object]:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-from ._aliases import Aliases, all_parts_of, fill, is_mutable, parts_of
+from ._aliases import Aliases, all_parts_of, fill, first_difference, is_mutable, parts_of
 from ._merges import is_equal
 
 #: Begins the paths in a result. No argument has this name.
@@ -12,6 +12,13 @@ _RESULT = "="
 
 def _never(value: object) -> bool:
     return False
+
+
+def _is_same(source: object, value: object) -> bool:
+    if type(source) is not type(value) or not is_equal(source, value):
+        return False
+    # Either side may lack a class or a time zone. LangChain's own class of text is no difference.
+    return not (first_difference(source, value, "value") or first_difference(value, source, "value"))
 
 
 def links_in(result: object, given: dict[str, Any], skips: Callable[[object], bool] = _never) -> dict[str, str]:
@@ -40,7 +47,7 @@ def with_links(
     objects = dict(Aliases(given).places())
 
     def visit(value: object, path: str) -> object:
-        if path in links and type(source := objects.get(links[path])) is type(value) and is_equal(source, value):
+        if path in links and _is_same(source := objects.get(links[path]), value):
             return source
         parts = {} if skips(value) else all_parts_of(value)
         new = {key: visit(item, f"{path}/{key!r}") for key, item in parts.items()}

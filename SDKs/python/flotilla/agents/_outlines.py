@@ -14,6 +14,7 @@ import sys
 import threading
 import types
 from collections.abc import Iterator, MutableMapping, MutableSet
+from datetime import datetime
 from enum import Enum
 from typing import Any
 
@@ -131,16 +132,24 @@ def _recorded_fields(kind: type[BaseModel]) -> frozenset[str]:
 
 
 def exact_data(value: object, ancestors: tuple[int, ...] = ()) -> object:
-    """Stands for a value that has JSON. That omits which fields are set, and a serializer may round or mask others."""
-    if type(value) in SCALARS:
+    """Stands for a value that has JSON. That omits classes and which fields are set, and may round or mask data."""
+    # LangChain hands out text in a subclass of `str`.
+    if type(value) in SCALARS or (isinstance(value, str) and not isinstance(value, Enum)):
         return value
     if id(value) in ancestors:
         return None
     if isinstance(value, set) or (parts := parts_of(value)) is None:
-        return _leaf(value)
-    names = None
+        # An enum may equal its plain value.
+        return type(value), repr(getattr(value, "tzinfo", None)) if isinstance(value, datetime) else None, _leaf(value)
+    names: object = [*map(type, parts)] if isinstance(value, dict) else None
     if isinstance(value, BaseModel):
         fields = _recorded_fields(type(value))
         parts, names = {key: item for key, item in parts.items() if key in fields}, value.model_fields_set & fields
     ancestors += (id(value),)
-    return names, [exact_data(item, ancestors) for item in parts.values()]
+    settings = getattr(value, "maxlen", None), getattr(value, "default_factory", None)
+    return (
+        type(value),
+        settings if isinstance(value, dict | collections.deque) else None,
+        names,
+        [exact_data(item, ancestors) for item in parts.values()],
+    )

@@ -67,9 +67,12 @@ def behaves_alike(value: object, back: object, kept: Collection[int] = ()) -> bo
     special = [each for each in parts if isinstance(each[1], (*_MAPPINGS, collections.deque))]
     # The application's `==` may ignore fields.
     objects = [(path, fields) for path, part in parts if (fields := _fields_of(part))]
-    returned = dict(walk(back)) if special or objects else {}
+    # An enum may equal its plain value.
+    enums = [each for each in parts if isinstance(each[1], Enum)]
+    returned = dict(walk(back)) if special or objects or enums else {}
     return (
         back == value
+        and all(type(returned.get(path, part)) is type(part) for path, part in enums)
         and all(id(part) in kept or traits(part) == traits(returned.get(path, part)) for path, part in special)
         and all(path not in returned or fields == _fields_of(returned[path]) for path, fields in objects)
     )
