@@ -441,3 +441,14 @@ async def test_a_step_that_a_deploy_adds_to_later_branches_pauses_no_replay(ledg
         await run.resume()
         await run.result()
     assert sorted(ledger) == ["mail", "print"]
+
+
+async def test_a_deploy_may_add_a_step_to_branches_without_others(ledger, step_named, caplog):
+    def build(work):
+        builder = sequence(TypedDict("State", {"n": int}), step_named("load")).add_node("work", work)
+        return builder.add_conditional_edges("0", lambda state: [Send("work", {"n": n}) for n in range(2)])
+
+    async with deployment(build, lambda state: None, step_named("mail")) as run:
+        await run.result(timeout=30)
+    assert ledger == ["load", "mail", "mail"]
+    caplog.clear()

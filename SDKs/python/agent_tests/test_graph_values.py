@@ -9,7 +9,7 @@ from typing import Any, TypedDict
 import numpy
 import pydantic
 import pytest
-from langchain_core.messages import ToolMessage
+from langchain_core.messages import AIMessage, ToolMessage
 from openai.types.chat import ChatCompletion
 
 import flotilla
@@ -131,3 +131,15 @@ async def test_the_stack_of_a_failed_attempt_shows_the_function_of_the_node():
         history = await node.request("GET", "/v1/workflows/a/history?values=1")
     (step,) = [event for event in history["events"] if event["name"] == "charge"]
     assert 'state["missing"]' in step["errors"][-1]["stack"]
+
+
+async def test_the_history_shows_the_text_of_a_message_that_a_node_returns():
+    @flotilla.workflow
+    async def order() -> None:
+        step = flotilla.step(lambda state: {"value": AIMessage("On its way" + "!" * 5_000)}, name="answer")
+        await sequence(State, step).compile().ainvoke({})
+
+    async with flotilla.Node([order], memory=True) as node:
+        await (await node.start(order, id="a")).result(timeout=30)
+        history = str(await node.request("GET", "/v1/workflows/a/history?values=1"))
+    assert "On its way" in history and "!" * 1_000 not in history

@@ -178,4 +178,4 @@ async def test_watching_a_captured_object_does_not_use_up_its_iterators():
 def test_a_value_that_points_back_at_its_owner_has_exact_data():
     tree = {"size": 1}
     tree["parent"] = tree
-    assert _outlines.exact_data(tree) == (None, [1, None])
+    assert _outlines.exact_data(tree) == (dict, (None, None), [str, str], [1, None])

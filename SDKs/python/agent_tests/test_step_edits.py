@@ -145,6 +145,52 @@ async def test_an_assignment_to_a_private_attribute_of_a_sent_object_is_refused(
         await result_of(lambda _: graph.compile().ainvoke({}))
 
 
+async def test_two_branches_cannot_both_count_in_one_sent_object(caplog):
+    graph = fan_out(flotilla.step(count_try), lambda: [Job()] * 2)
+    with pytest.raises(flotilla.RunFailed, match="cannot be merged"):
+        await result_of(lambda _: graph.compile().ainvoke({}))
+    caplog.clear()
+
+
+async def test_the_log_names_a_private_attribute_that_a_step_has_assigned_in_the_state(caplog):
+    step = flotilla.step(lambda state: setattr(state["current"], "_is_locked", True), name="lock")
+    await result_of(lambda _: sequence(Billing, step).compile().ainvoke({"current": Job()}))
+    assert "_is_locked has changed while step 'lock' ran" in caplog.text
+    caplog.clear()
+
+
+class Patch(pydantic.BaseModel):
+    tries: int = 0
+    note: str = ""
+
+
+async def test_only_the_assigned_field_of_a_sent_model_counts_as_set():
+    async def ask(script):
+        graph = fan_out(flotilla.step(lambda job: setattr(job, "tries", 2), name="patch"), lambda: [Patch()])
+        return (await graph.compile().ainvoke({}))["invoices"][0].model_dump(exclude_unset=True)
+
+    assert await result_of(ask) == {"tries": 2}
+
+
+async def test_a_step_may_keep_anything_in_an_argument_that_was_built_for_its_call():
+    def measure(page):
+        page["body"], page["file"] = "x" * 5_000_000, object()
+        return {"current": len(page["body"])}
+
+    def build(wrap):
+        builder = sequence(Billing, lambda state: None).add_node("work", wrap(measure))
+        return builder.add_conditional_edges("0", lambda state: [Send("work", {"url": "a"})])
+
+    await check(build)
+
+
+async def test_an_assignment_of_the_present_value_is_no_edit():
+    def normalize(state):
+        state["current"].note = state["current"].note.lower()
+
+    await check(lambda wrap: sequence(Billing, lambda state: {"current": Patch()}, wrap(normalize)))
+
+
 class Priority(enum.StrEnum):
     HIGH = "high"
 
@@ -224,3 +270,26 @@ async def test_a_task_that_edits_its_argument_returns_a_plain_dict():
         return {"current": type(await task(flotilla.step(pay))({"current": {"tries": 0}})).__name__}
 
     assert (await result_of(lambda _: sequence(Billing, caller).compile().ainvoke({})))["current"] == "dict"
+
+
+class Alarm(pydantic.BaseModel):
+    priority: Priority = "high"
+
+
+def raise_alarm(state):
+    return {"current": Alarm()}
+
+
+@pytest.mark.filterwarnings("ignore:Pydantic serializer")
+async def test_a_step_may_return_a_model_with_text_in_the_field_of_an_enum():
+    await check(lambda wrap: sequence(Billing, wrap(raise_alarm)))
+
+
+@pytest.mark.parametrize("value", [float("nan"), NOON.astimezone(ZoneInfo("Europe/Paris"))])
+async def test_an_edit_of_a_sent_object_is_refused_if_its_record_would_differ(value):
+    def work(job):
+        job["tries"], job["score"] = 2, value
+
+    graph = fan_out(flotilla.step(work), lambda: [{"tries": 0}])
+    with pytest.raises(flotilla.RunFailed, match="change a copy"):
+        await result_of(lambda _: graph.compile().ainvoke({}))

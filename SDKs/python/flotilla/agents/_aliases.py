@@ -333,7 +333,7 @@ def _is_drawn(model: object, name: str) -> bool:
     return False
 
 
-def _lost_attribute(given: object, restored: object, path: str, outer: tuple[int, ...]) -> str | None:
+def lost_attribute(given: object, restored: object, path: str, outer: tuple[int, ...] = ()) -> str | None:
     """Compares what a model or a dataclass holds besides its fields. Its class may rebuild a cache or a client."""
     own = _unrecorded(given) if isinstance(given, BaseModel) or dataclasses.is_dataclass(type(given)) else {}
     others = attributes_of(restored) if own else {}
@@ -356,14 +356,13 @@ def _lost_attribute(given: object, restored: object, path: str, outer: tuple[int
 def first_difference(given: Any, restored: Any, path: str, outer: tuple[int, ...] = ()) -> str | None:
     """Returns the path of a part that a round trip has changed. `outer` has the IDs of the objects around it."""
     if type(restored) is not type(given):
-        # LangChain hands out text in a subclass of `str`.
-        is_text = isinstance(given, str) and not isinstance(given, Enum) and not isinstance(restored, Enum)
-        return None if is_text and given == restored else path
+        # LangChain hands out text in a subclass of `str`, and a model may validate text into its enum.
+        return None if isinstance(given, str) and not isinstance(given, Enum) and given == restored else path
     if id(given) in outer:
         return None
     if isinstance(given, collections.OrderedDict) and [*given] != [*restored]:
         return path
-    if lost := _lost_attribute(given, restored, path, outer := (*outer, id(given))):
+    if lost := lost_attribute(given, restored, path, outer := (*outer, id(given))):
         return lost
     if (parts := all_parts_of(given)) and {*map(repr, parts)} == {*map(repr, others := all_parts_of(restored))}:
         found = (first_difference(item, others.get(key), f"{path}.{key}", outer) for key, item in parts.items())

@@ -12,6 +12,7 @@ from langgraph.pregel import _algo
 from langgraph.types import Send
 
 from .._execution import in_workflow
+from ._aliases import containers_of
 from ._langgraph_inputs import digest_of_member, members_of
 from ._replay import local
 
@@ -29,7 +30,8 @@ def _is_tool_call(input: object) -> bool:
 
 
 class _FanOut:
-    def __init__(self, sends: Sequence[Any]) -> None:
+    def __init__(self, sends: Sequence[Any], channels: dict[str, Any]) -> None:
+        self._sends, self._channels = sends, channels
         self.inputs = [members_of(each.arg) if isinstance(each, Send) else {} for each in sends]
         self._columns: dict[str, list[str]] = {}
 
@@ -38,6 +40,13 @@ class _FanOut:
         if name not in self._columns:
             self._columns[name] = [digest_of_member(each.get(name)) for each in self.inputs]
         return self._columns[name]
+
+    @functools.cached_property
+    def held(self) -> set[int]:
+        """The places of the arguments that are objects of the state."""
+        state = {name: each.get() for name, each in self._channels.items() if name != TASKS and each.is_available()}
+        ids = {*map(id, containers_of(state))}
+        return {place for place, each in enumerate(self._sends) if isinstance(each, Send) and id(each.arg) in ids}
 
     @functools.cached_property
     def names(self) -> list[str]:
@@ -56,7 +65,7 @@ def _prepare_noted(path: Any, checksum: Any, **others: Any) -> Any:
     task = _prepare(path, checksum, **others)
     if task is not None and in_workflow() and others["for_execution"] and not _is_tool_call(task.input):
         sends = others["channels"][TASKS].get()
-        fan_out = local(("fan-out", others["checkpoint_id_bytes"]), lambda: _FanOut(sends))
+        fan_out = local(("fan-out", others["checkpoint_id_bytes"]), lambda: _FanOut(sends, others["channels"]))
         _branches()[task.id] = fan_out, path[1]
     return task
 
@@ -67,6 +76,11 @@ class Branches:
     def __init__(self, config: Any) -> None:
         tasks = [each.rpartition(":")[2] for each in config["metadata"].get("langgraph_checkpoint_ns", "").split("|")]
         self._places = [_branches()[each] for each in tasks if each in _branches()]
+        self._is_sent = tasks[-1] in _branches()
+
+    def has_object_of_state(self) -> bool:
+        """Whether a `Send` has given the node itself such an argument, and not one that was built for the call."""
+        return self._is_sent and self._places[-1][1] in self._places[-1][0].held
 
     def marks(self) -> Marks:
         return [

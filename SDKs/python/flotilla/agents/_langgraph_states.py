@@ -17,13 +17,14 @@ from .._encoding import warn
 from .._equal_values import SCALARS
 from ..errors import Unencodable, WrongState
 from ._agent_runs import noting
-from ._aliases import LISTS, Aliases, attributes_of, containers_of, copied, fill, is_mutable, parts_of
+from ._aliases import LISTS, Aliases, attributes_of, containers_of, copied, fill, first_difference, is_mutable, parts_of
 from ._langgraph_edit_log import Edit, content_of, edits_of, edits_since, note_edits
 from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
 from ._members import assign, encoded_members, is_client, public_members
 from ._merges import MISSING, Merge, is_equal
 from ._outlines import exact_data, is_opaque, outline
 from ._replay import local
+from ._set_fields import lost_set_fields, with_set_fields
 from ._untyped import behaves_alike, from_classes, with_classes
 
 
@@ -78,7 +79,11 @@ class GivenState:
             if moves is None or path not in bases or (own := self._members.get(path)) is None:
                 continue
             if first is self or not any(each.key == key and each.run is not run for each in edits_of(own)):
-                new = from_classes(apart[0]) if place is None else updates[place][name]
+                new = (
+                    with_set_fields(from_classes(apart[0]["value"]), apart[0])
+                    if place is None
+                    else updates[place][name]
+                )
                 edit = Edit(key, run, own, content_of(own))
                 # A task resumes without the edits of other tasks, although its recorded value has them.
                 lacking = [] if first is self else edits_since(first._seen[path], edit.before)
@@ -129,19 +134,25 @@ class StateCopies:
         self.copies = {name: _copy(item, messages) for name, item in given.bases.items()}
         self.conversations = Conversations(self.copies)
         self._before = {name: _content(item) for name, item in self.copies.items()}
-        self._unwatched, self._members = _unwatched(self.copies), members_in(self.copies)
+        self._members = members_in(self.copies)
         self._encoded = encoded_members(self._members)
-        self._exact = {path: exact_data(self._members[path]) for path in self._encoded}
+        self._exact = {path: exact_data(self._members[path], has_set_fields=False) for path in self._encoded}
         self._held = {name: _parts(item) for name, item in self.copies.items() if has_members(item)}
         self._aliases = Aliases(self._members)
+        self._unwatched = _unwatched(self.copies, self._aliases)
 
-    def check(self, caller: str, result: object) -> list[Any]:
-        """Refuses a change that the tool's result does not carry. Returns the edits for `GivenState.merge`."""
+    def check(self, caller: str, result: object, sent: str | None = None) -> list[Any]:
+        """Refuses a change that the tool's result does not carry. Returns the edits for `GivenState.merge`.
+
+        No update can name the argument `sent`, so its change only needs a record.
+        """
         updates = [item for each in commands_in(result) for item in each._update_as_tuples()]
         names = {name for name, _ in updates}
         carried = [_content(value) for _, value in updates]
         # JSON does not show that a text has become an enum or a date.
-        edited = {path for path, data in self._exact.items() if exact_data(self._members[path]) != data}
+        edited = {
+            path for path, data in self._exact.items() if exact_data(self._members[path], has_set_fields=False) != data
+        }
         for argument, before in self._before.items():
             after = _content(self.copies[argument])
             changed = {name for name in before | after if before.get(name) != after.get(name)}
@@ -151,6 +162,9 @@ class StateCopies:
                 each == after or all(name in each and each[name] == after.get(name) for name in changed)
                 for each in carried
             )
+            if changed and argument == sent:
+                self._check_sent(caller, argument)
+                continue
             # Nearly each update names the messages, for the tool's own one.
             if not is_carried or (changed and not self.conversations.are_carried(caller, [result, updates])):
                 raise WrongState(
@@ -159,10 +173,19 @@ class StateCopies:
                 )
         remedy = "do that in a node that is no step" if caller.startswith("step ") else "give it inline=True"
         # This is no error, because the object may be a service that outlives the run.
-        for path, data in _unwatched(self.copies).items():
+        for path, data in _unwatched(self.copies, self._aliases).items():
             if self._unwatched.get(path, data) != data:
                 warn(f"{path} has changed while {caller} ran, and a replay will lack that; {remedy}")
         return [*self._edits(caller, result, edited), *self._assignments(result)]
+
+    def _check_sent(self, caller: str, name: str) -> None:
+        value = self.copies[name]
+        record = _restorable(value) if name in self._encoded and encoded_members({name: value}) else None
+        if record is None or first_difference(value, from_classes(record["value"]), name):
+            raise Unencodable(
+                f"{caller} has edited the object of the state that a Send has given it, and that would not come back "
+                "equal from JSON; change a copy, and return that"
+            )
 
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
         """Returns the result to record, and what `with_messages` needs."""
@@ -204,10 +227,10 @@ class StateCopies:
                     warn(f"{caller} has edited {path} in place, and parallel calls lack that; return that object")
 
 
-def _restorable(value: object) -> object:
+def _restorable(value: object) -> dict[str, Any] | None:
     with contextlib.suppress(ValueError, TypeError, Unencodable):
-        if behaves_alike(value, from_classes(plain := with_classes(value))):
-            return plain
+        if behaves_alike(value, back := from_classes(plain := with_classes(value))):
+            return {"value": plain} | lost_set_fields(value, back)
     return None
 
 
@@ -265,9 +288,9 @@ def _content(state: Any) -> dict[str, bytes]:
     return content
 
 
-def _unwatched(given: dict[str, Any]) -> dict[str, str]:
-    """Returns the outlines of the attributes of shared objects that `_content` lacks."""
-    data: dict[str, str] = {}
+def _unwatched(given: dict[str, Any], aliases: Aliases) -> dict[str, str]:
+    """Returns the outlines of the attributes that `_content` lacks: private ones, and those of shared objects."""
+    data = {path: outline(item) for path, item in aliases.unrecorded_members().items() if type(item) in SCALARS}
     for name, state in given.items():
         # Another thread may change a shared object meanwhile.
         with contextlib.suppress(RuntimeError):

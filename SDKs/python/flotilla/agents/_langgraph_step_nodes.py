@@ -17,6 +17,7 @@ from .._encoding import encode
 from .._execution import Execution, in_workflow, required
 from .._steps import Step
 from ..errors import FlotillaError, StepFailed, Unencodable, WrongState
+from ._aliases import lost_attribute
 from ._calls import seeing_originals
 from ._decisions import decisions
 from ._errors import CallFailed, restore, without_inputs
@@ -27,7 +28,6 @@ from ._langgraph_renames import channels, check_names, names_in, names_of_route
 from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_graphs, running_node
 from ._langgraph_results import dump, load
 from ._langgraph_sends import Branches
-from ._langgraph_sent_inputs import assignments, is_sent, repeat
 from ._langgraph_states import GivenState, SharingUpdate, StateCopies, commands_in, has_members
 from ._langgraph_versions import bound_function, check_step, routers_of
 from ._links import links_in, with_links
@@ -37,6 +37,7 @@ from ._replay import digest, local
 #: Has the node's name in a recorded result. One from before the import of the adapter lacks it.
 _KEY = "flotilla.node"
 _START = f'{{"{_KEY}":'.encode()
+_PREVIEW_MAX = 500
 
 
 class _Update(Command[Any]):
@@ -71,13 +72,13 @@ async def as_plain_result(step: Step[..., Any], args: object, kwargs: object, pa
 
 
 def _dump(name: str, result: object) -> Any:
-    """Plain JSON stays readable on the run's page."""
+    """Plain JSON stays readable on the run's page, and other results get a preview."""
     with contextlib.suppress(TypeError, ValueError):
         plain = json.loads(json.dumps(result))
         if repr(plain) == repr(result) and exact_data(plain) == exact_data(result) and not has_large_number(plain):
             return {"update": plain}
     try:
-        return dump(result)
+        return {"preview": repr(result)[:_PREVIEW_MAX]} | dump(result)
     except Unencodable as problem:
         raise Unencodable(str(problem).replace("of a tool", f"of step '{name}'", 1)) from None
 
@@ -95,7 +96,7 @@ def _uniform(result: object) -> object:
 
 
 def _is_disposable(node: RunnableCallable, input: object) -> bool:
-    """Whether a step may assign the members of its input. LangGraph builds that of a state for each call."""
+    """Whether LangGraph has built an input for this call alone, as it does from the members of a state."""
     with contextlib.suppress(KeyError, TypeError):
         if running_node.get()["configurable"]["__pregel_read"](["__root__"]).get("__root__") is input:
             return False
@@ -115,10 +116,10 @@ class _NodeCall:
         )
         #: The result of a `@task` goes to its caller, and not to the graph.
         self._channels, self._is_task = channels(), node.explode_args
-        self._is_disposable = _is_disposable(node, input := next(iter(given.values()), None))
-        has_own_input = not (self._is_task or self._router)
-        self._is_sent = has_own_input and self._is_disposable and has_members(input) and is_sent(config)
         self._branches = Branches(config)
+        #: Whether the input is an object of the state, such as a job, which the update cannot name.
+        self._is_sent = not (self._is_task or self._router) and self._branches.has_object_of_state()
+        self._is_disposable = not self._is_sent and _is_disposable(node, next(iter(given.values()), None))
         self._marks = self._branches.marks()
 
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
@@ -187,9 +188,7 @@ class _NodeCall:
 
         def checked(value: object) -> Any:
             configs.check()
-            return self._recorded(
-                value if self._is_task or "__root__" in self._channels else _uniform(value), copies, own
-            )
+            return self._recorded(value if self._is_task or "__root__" in self._channels else _uniform(value), copies)
 
         copies = StateCopies(self._state, is_alone=True)
         configs = ConfigCopies("return that in the state, or change it in a tool")
@@ -218,26 +217,27 @@ class _NodeCall:
                 raise
             raise CallFailed(error, {}, self._place) from without_inputs(error)
 
-    def _recorded(self, result: object, copies: StateCopies, arguments: dict[str, Any]) -> Any:
+    def _recorded(self, result: object, copies: StateCopies) -> Any:
         name, commands = self._step.name, _as_commands(result)
         if copies.conversations.are_moved():
             raise WrongState(
                 f"step '{name}' has inserted, moved or removed messages in place, which a reducer would ignore; "
                 "build a new list, or return a RemoveMessage"
             )
+        sent = next(iter(copies.copies)) if self._is_sent else None
+        if sent and (path := lost_attribute(copies.copies[sent], self._state.bases[sent], "input")):
+            raise WrongState(f"step '{name}' has assigned {path}, which is no field, and so is not recorded")
         try:
-            edits = copies.check(f"step '{name}'", commands)
+            edits = copies.check(f"step '{name}'", commands, sent)
         except WrongState:
             raise WrongState(f"step '{name}' has changed its input in place, and its result lacks that") from None
         known = () if self._is_task else self._channels
         names = names_of_route(result, self._router, known) if self._router else names_in(commands, known)
         commands, places = copies.with_references(commands)
         recorded = {_KEY: self._place} | _dump(name, commands.update if isinstance(commands, _Update) else commands)
-        given, assigned = dict(copies.copies), []
-        for key in [*given][:1] if self._is_sent else ():
-            given[key], assigned = arguments[key], assignments(name, given[key], arguments[key])
-        details: dict[str, Any] = {"edits": edits, "places": places, "links": links_in(result, given, has_references)}
-        details |= {"names": names, "assigned": assigned, "branch": [self._marks, self._input] if self._marks else None}
+        links = links_in(result, copies.copies, has_references)
+        branch = [self._marks, self._input] if self._marks else None
+        details = {"edits": edits, "places": places, "links": links, "names": names, "branch": branch}
         return recorded | {key: item for key, item in details.items() if item}
 
     def _restored(self, recorded: dict[str, Any]) -> Any:
@@ -248,8 +248,6 @@ class _NodeCall:
             commands = with_messages(name, commands, places, self._state.bases)
         if edits := recorded.get("edits"):
             self._state.merge(name, commands, edits, object(), (config := running_node.get()) and run_of(config))
-        if assigned := recorded.get("assigned"):
-            repeat(assigned, next(iter(self._state.given.values())))
         result = commands.update if isinstance(commands, _Update) else commands
         result = dict(result) if isinstance(result, SharingUpdate) else result
         return with_links(result, recorded.get("links", {}), self._state.given, has_references)

@@ -58,8 +58,11 @@ class _Shape:
         """Graphs have no IDs, and a deploy may put another one at the same position."""
         return not set(self.nodes).isdisjoint(other.nodes) or (self.name, self.keys) == (other.name, other.keys)
 
-    def key_of(self, step: str) -> str:
-        """Its record is true if this version has called the step, or names the first step that may have replaced it."""
+    def key_of(self, step: str | None) -> str:
+        """Its record is true if this version has called the step, or names the first step that may have replaced it.
+
+        None stands for any step in a parallel branch.
+        """
         return f"step of graph:{digest([self, step])}"
 
 
@@ -76,7 +79,7 @@ class _Version:
     def __init__(self, shape: _Shape, position: int) -> None:
         self._shape, self._position, self._called = shape, position, set[str]()
         self._formers: list[_Shape] | None = None
-        self.lost_keys = set[str]()
+        self.lost_keys, self._has_branches = set[str](), False
 
     async def find_formers(self) -> None:
         if self._formers is not None:
@@ -95,11 +98,16 @@ class _Version:
         self.lost_keys = {key for each in self._formers for key in each.keys}.difference(self._shape.keys)
 
     async def check_step(self, name: str, is_in_branch: bool) -> None:
+        fixed = decisions().fixed
+        if is_in_branch and not self._has_branches:
+            await fixed(self._shape.key_of(None), True, 0)
+            self._has_branches = True
         if name in self._called:
             return
-        fixed, key = decisions().fixed, self._shape.key_of(name)
+        key = self._shape.key_of(name)
         for former in (each for each in self._formers or () if name not in each.steps):
-            if is_in_branch and former.steps and await fixed(f"added {key}", required("a node").is_replaying, 0):
+            is_late = is_in_branch and await fixed(f"added {key}", required("a node").is_replaying, 0)
+            if is_late and await fixed(former.key_of(None), False, 0):
                 required("a node").doubt(
                     f"step '{name}' is new in a parallel branch that has recorded steps; if it changes both their "
                     "input and their order, one of them may repeat"

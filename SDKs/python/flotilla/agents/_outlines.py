@@ -131,7 +131,7 @@ def _recorded_fields(kind: type[BaseModel]) -> frozenset[str]:
     return frozenset(name for name, field in kind.model_fields.items() if not field.exclude)
 
 
-def exact_data(value: object, ancestors: tuple[int, ...] = ()) -> object:
+def exact_data(value: object, ancestors: tuple[int, ...] = (), *, has_set_fields: bool = True) -> object:
     """Stands for a value that has JSON. That omits classes and which fields are set, and may round or mask data."""
     # LangChain hands out text in a subclass of `str`.
     if type(value) in SCALARS or (isinstance(value, str) and not isinstance(value, Enum)):
@@ -144,12 +144,13 @@ def exact_data(value: object, ancestors: tuple[int, ...] = ()) -> object:
     names: object = [*map(type, parts)] if isinstance(value, dict) else None
     if isinstance(value, BaseModel):
         fields = _recorded_fields(type(value))
-        parts, names = {key: item for key, item in parts.items() if key in fields}, value.model_fields_set & fields
+        parts = {key: item for key, item in parts.items() if key in fields}
+        names = has_set_fields and value.model_fields_set & fields
     ancestors += (id(value),)
     settings = getattr(value, "maxlen", None), getattr(value, "default_factory", None)
     return (
         type(value),
         settings if isinstance(value, dict | collections.deque) else None,
         names,
-        [exact_data(item, ancestors) for item in parts.values()],
+        [exact_data(item, ancestors, has_set_fields=has_set_fields) for item in parts.values()],
     )
