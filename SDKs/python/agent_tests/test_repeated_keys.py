@@ -1,4 +1,4 @@
-"""The idempotency key of a tool call that its framework repeats."""
+"""The idempotency key of a tool call or a step that its framework repeats."""
 
 import asyncio
 import contextlib
@@ -6,13 +6,14 @@ import contextlib
 import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import AgentMiddleware, ToolRetryMiddleware
+from langgraph.func import task
 from langgraph.graph import START, StateGraph
 from langgraph.types import RetryPolicy
 
 import flotilla
 from flotilla import _encoding
 from flotilla.langgraph import checkpointer, tool
-from shops import deployed, result_of
+from shops import deployed, evict, result_of
 from test_langgraph import THREAD, chat, output
 
 pytestmark = pytest.mark.flotilla
@@ -174,3 +175,65 @@ async def test_the_retry_of_a_chain_does_not_take_the_key_of_a_call_before_that_
     await result_of(graph_of(monthly))
     assert len({*keys}) == 2
     caplog.clear()
+
+
+def paying(keys, failures=2, **options):
+    @flotilla.step(**options)
+    def pay(state):
+        keys.append(flotilla.current_step().idempotency_key)
+        if len(keys) <= failures:
+            raise ConnectionError("lost")
+        return {}
+
+    return pay
+
+
+def caller_of(step):
+    async def call(state):
+        return await step(state)
+
+    return call
+
+
+@pytest.mark.parametrize("at_most_once", [False, True])
+@pytest.mark.parametrize("place", ["node", "call", "task"])
+async def test_a_retry_policy_keeps_the_key_of_a_failed_step_and_the_next_run_has_another(place, at_most_once):
+    pay = paying(keys := [], at_most_once=at_most_once)
+    retried = task(pay, retry_policy=RetryPolicy(initial_interval=0.01))
+    graph = graph_of({"node": pay, "call": caller_of(pay), "task": caller_of(retried)}[place])
+
+    async def twice(script):
+        return [await graph(script), await graph(script)]
+
+    await result_of(twice)
+    assert keys[0] == keys[1] == keys[2] != keys[3]
+
+
+async def test_equal_steps_of_one_attempt_have_their_own_keys():
+    async def pay_twice(state):
+        results = await asyncio.gather(pay(state), pay(state), return_exceptions=True)
+        if isinstance(results[0], Exception):
+            raise results[0]
+        return {}
+
+    pay = paying(keys := [])
+    await result_of(graph_of(pay_twice))
+    assert keys[0] != keys[1] and sorted(keys[:2]) == sorted(keys[2:])
+
+
+@pytest.mark.parametrize("wrap", [lambda step: step, caller_of])
+async def test_a_failed_step_keeps_its_key_across_an_eviction_during_the_backoff(wrap):
+    policy = RetryPolicy(initial_interval=2, jitter=False)
+    builder = StateGraph(dict).add_node("pay", wrap(paying(keys := [], 1)), retry_policy=policy)
+
+    @flotilla.workflow
+    async def order() -> None:
+        await builder.compile().ainvoke({})
+
+    builder.add_edge(START, "pay")
+    async with asyncio.timeout(30), flotilla.Node([order], memory=True) as node:
+        run = await node.start(order)
+        await evict(run)
+        await run.resume()
+        await run.result()
+    assert keys == keys[:1] * 2

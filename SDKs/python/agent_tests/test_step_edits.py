@@ -219,7 +219,7 @@ async def test_an_edit_of_only_an_order_or_a_type_reaches_the_graph(node):
 
 async def test_an_edit_of_only_a_type_is_refused_if_the_update_lacks_it():
     graph = sequence(Billing, flotilla.step(lambda state: parse(state) and None, name="parse")).compile()
-    with pytest.raises(flotilla.RunFailed, match="has changed its input in place"):
+    with pytest.raises(flotilla.RunFailed, match="has changed its input in place, and its result lacks 'current'"):
         await result_of(lambda _: graph.ainvoke({"current": {"ann": "high"}}))
 
 

@@ -52,11 +52,55 @@ async def test_the_options_of_a_dynamic_tool_go_by_its_inner_name(name):
         assert await run.result() == "Done: refunded"
 
 
-async def test_a_dynamic_tool_does_not_take_the_options_of_the_agents_own_tool():
+async def test_a_dynamic_tool_does_not_take_the_options_of_the_agents_own_tool(caplog):
+    _encoding.warn.cache_clear()
     dynamic = DynamicToolset(lambda _: FunctionToolset([refund]).prefixed("bank"), id="own")
     agent = shop(Durability(tools={"refund": ToolOptions(stream=False)}), tools=[refund], toolsets=[dynamic])
     async with started(output(agent), "bank_refund") as run:
         assert [each.result for each in await events_of(run, ToolResult)] == ["refunded"]
+    assert "give it options under the name 'bank_refund'" in caplog.text
+    caplog.clear()
+
+
+def unanswered(calls):
+    """Returns a tool that times out, after which only an at-most-once one ends its agent."""
+
+    async def refund() -> str:
+        calls.append("refund")
+        await asyncio.Event().wait()
+
+    return refund
+
+
+async def rename(ctx, definition):
+    return dataclasses.replace(definition, name="issue_refund")
+
+
+@pytest.mark.parametrize("kind", ["static", "dynamic", "delegate"])
+async def test_a_tool_that_its_prepare_function_renames_keeps_its_options(kind):
+    tool, options = Tool(unanswered(calls := []), prepare=rename, timeout=0.05), ToolOptions(at_most_once=True)
+    toolset = DynamicToolset(lambda _: FunctionToolset([tool]), id="own")
+    own = {"toolsets": [toolset]} if kind == "dynamic" else {"tools": [tool]}
+    agent = shop(Durability(tools={"refund": options}), **own)
+
+    async def delegate() -> str:
+        return (await agent.run("issue_refund")).output
+
+    ask, script = (
+        (output(shop(tools=[delegate])), "delegate") if kind == "delegate" else (output(agent), "issue_refund")
+    )
+    with pytest.raises(flotilla.RunFailed, match="could repeat" if kind == "delegate" else "outcomeUnknown"):
+        await result_of(ask, f"{script};{script}")
+    assert calls == ([] if kind == "delegate" else ["refund"])
+
+
+async def test_a_dynamic_tool_is_at_most_once_if_the_agents_own_tool_of_that_name_is(caplog):
+    tool = Tool(unanswered(calls := []), timeout=0.05)
+    dynamic = DynamicToolset(lambda _: FunctionToolset([tool]).prefixed("bank"), id="own")
+    agent = shop(Durability(tools={"refund": ToolOptions(at_most_once=True)}), tools=[refund], toolsets=[dynamic])
+    with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+        await result_of(output(agent), "bank_refund;bank_refund")
+    assert calls == ["refund"]
 
 
 async def test_readers_do_not_see_the_result_of_a_private_tool():

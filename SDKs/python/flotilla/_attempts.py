@@ -99,12 +99,12 @@ class Attempt(Work):
     def begin(self) -> None:
         """Starts the function with the context variables of its caller."""
         context = self.invocation.context.copy()
-        if context:
+        context.run(current.set, self)
+        if self.invocation.context:
             # Its settings are mutable, and a replay would lack what the step changes.
             context.run(lambda: decimal.setcontext(decimal.getcontext().copy()))
             for prepare in preparations:
                 context.run(prepare)
-        context.run(current.set, self)
         function, is_async = self.invocation.summarized or self.invocation.function, self.invocation.is_async
         if self.host.interceptors:
             function = _interceptors.around_step(self.execution, self.invocation.name, function, is_async)

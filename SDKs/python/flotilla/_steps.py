@@ -201,8 +201,8 @@ class Step(Generic[P, R]):
         if type(loop) is Execution:
             if self._hazards.calls_left > 0:
                 warn_if_wrapped(self)
-            if self._at_most_once and loop.guard_step is not None:
-                recorded = loop.guard_step(self, functools.partial(self._record, loop, args, kwargs))
+            if loop.guard_step is not None:
+                recorded = loop.guard_step(self, args, kwargs, functools.partial(self._record, loop, args, kwargs))
             else:
                 recorded = self._record(loop, args, kwargs)
             # Python's warning of a call that is never awaited shows this name.

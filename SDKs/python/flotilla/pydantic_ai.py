@@ -194,7 +194,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
         if tool is None:
             # Listing tools is as safe to repeat as a model request.
             return self._model_options
-        options = self._tools.get(name, Options())
+        options = _pydantic_toolsets.options_in(self._tools, name, tool)
         if options.inline:
             if getattr(operation, "toolset_kind", None) != "function":
                 raise InvalidInput(f"tool '{name}' cannot be inline, because its toolset may do I/O")

@@ -61,7 +61,7 @@ from ._events import (
 from ._left_threads import watching_tasks, watching_threads
 from ._outlines import outline
 from ._overtaken import Turn
-from ._repeated_keys import Repeats, own_part
+from ._repeated_keys import Repeats, direct_call, own_part
 from ._replay import digest, local, retried_failures, settled, warn_of_run
 from ._retries import retry_after
 from ._start_order import in_line
@@ -427,7 +427,7 @@ async def call_tool(
                     raise
 
     async def as_step(turn: Turn | None) -> Any:
-        changes, repeats = Changes(context), Repeats(call.name, identity[1], agent)
+        changes, repeats = Changes(context), Repeats("tool", call.name, identity[1], agent, direct_call.get())
         try:
             with noting(), repeats.noting_failure():
                 await repeats.find_key()

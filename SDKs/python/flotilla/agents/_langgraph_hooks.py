@@ -420,7 +420,7 @@ def install() -> None:
     ):
         setattr(kind, name, _outside_workflows(getattr(kind, name), problem))
     register_configure_hook(_Guard(), inheritable=False)  # type: ignore[arg-type]
-    _attempts.preparations.append(_leave_callbacks)
+    _attempts.preparations.extend([_leave_callbacks, _langgraph_steps.inherit_key])
     # LangChain hands each plain function to a thread, even a router or a parser.
     _loop.inline_executor_callers.update(
         ["langchain_core.runnables.config", "langchain_core.callbacks.manager", "langsmith._internal._aiter"]

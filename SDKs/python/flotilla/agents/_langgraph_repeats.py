@@ -4,7 +4,8 @@ from contextvars import ContextVar
 from typing import Any
 
 from ..errors import WrongState
-from ._agent_runs import noting
+from ._agent_runs import attempts_of_chains, noting
+from ._repeated_keys import DirectCall
 from ._replay import local
 
 RUNTIME = "__pregel_runtime"
@@ -37,6 +38,13 @@ def place_of_node(config: Any, *inner: str) -> str:
     nodes = [each.partition(":")[0] for each in path if ":" in each]
     graphs = [name for each in running_graphs.get() if (name := each.get_name()) != _UNNAMED]
     return "/".join(dict.fromkeys([*graphs, *nodes, *inner]))
+
+
+def direct_call_of(identity: str, node: Any, context: object) -> DirectCall:
+    """Takes the config of the node that makes a call."""
+    run = run_of(node)
+    attempts = (None, getattr(run, "node_attempt", 1)), *attempts_of_chains()
+    return DirectCall((identity, getattr(run, "task_id", None), id(context)), attempts)
 
 
 def failed_tasks() -> set[str]:

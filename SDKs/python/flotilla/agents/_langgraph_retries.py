@@ -16,6 +16,7 @@ from ._endings import endings
 from ._langgraph_nodes import has_idle_timeout
 from ._langgraph_repeats import check_retry
 from ._langgraph_steps import judged_errors
+from ._repeated_keys import record_keys
 
 _run, _should_retry_on, _prepare = _retry.arun_with_retry, _retry._should_retry_on, _retry._reset_interrupt_counter
 _run_timed = _retry._arun_with_timeout
@@ -60,6 +61,7 @@ def sleep(seconds: float) -> Any:
 
 
 async def _back_off(seconds: float) -> None:
+    await record_keys()
     await _note_failure(None)
     await asyncio.sleep(seconds)
 

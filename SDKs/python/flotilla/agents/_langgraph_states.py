@@ -104,9 +104,13 @@ class GivenState:
                 update.shared = [*self._members.values(), *assigned]
 
 
+def _is_step(caller: str) -> bool:
+    return caller.startswith("step ")
+
+
 def _remedy(caller: str) -> str:
     """Says how to avoid a parallel edit."""
-    if caller.startswith("step "):
+    if _is_step(caller):
         return "edit that in a node that is no step, or let a reducer join the updates"
     return "give the tool inline=True, or keep that in the context"
 
@@ -167,11 +171,14 @@ class StateCopies:
                 continue
             # Nearly each update names the messages, for the tool's own one.
             if not is_carried or (changed and not self.conversations.are_carried(caller, [result, updates])):
+                if _is_step(caller):
+                    lacking = ", ".join(sorted(repr(each) for each in changed - names if each)) or "that"
+                    raise WrongState(f"{caller} has changed its input in place, and its result lacks {lacking}")
                 raise WrongState(
                     f"{caller} or parallel code has changed the state in place; "
                     "return a Command with the update, or give the tool inline=True"
                 )
-        remedy = "do that in a node that is no step" if caller.startswith("step ") else "give it inline=True"
+        remedy = "do that in a node that is no step" if _is_step(caller) else "give it inline=True"
         # This is no error, because the object may be a service that outlives the run.
         for path, data in _unwatched(self.copies, self._aliases).items():
             if self._unwatched.get(path, data) != data:

@@ -227,10 +227,7 @@ class _NodeCall:
         sent = next(iter(copies.copies)) if self._is_sent else None
         if sent and (path := lost_attribute(copies.copies[sent], self._state.bases[sent], "input")):
             raise WrongState(f"step '{name}' has assigned {path}, which is no field, and so is not recorded")
-        try:
-            edits = copies.check(f"step '{name}'", commands, sent)
-        except WrongState:
-            raise WrongState(f"step '{name}' has changed its input in place, and its result lacks that") from None
+        edits = copies.check(f"step '{name}'", commands, sent)
         known = () if self._is_task else self._channels
         names = names_of_route(result, self._router, known) if self._router else names_in(commands, known)
         commands, places = copies.with_references(commands)

@@ -1,22 +1,28 @@
-"""The steps that a node calls: its retry policy judges their errors, and no at-most-once one repeats with it."""
+"""The steps of a node: its retry policy judges their errors, keeps their keys, and repeats no at-most-once one."""
 
 import builtins
 import contextlib
-from collections.abc import Awaitable, Callable
+import functools
+from collections.abc import Coroutine
+from contextvars import ContextVar
 from typing import Any
 
 from langgraph._internal._retry import default_retry_on
 
+from .._execution import StepStart
 from .._steps import Step
 from ..errors import RunCancelled, StepFailed, WrongState
 from ._agent_runs import UNRECORDED, noting
 from ._calls import is_own_step
 from ._langgraph_messages import with_present_ids
 from ._langgraph_nodes import enclosing_call
-from ._langgraph_repeats import check_start, run_of, running_node
+from ._langgraph_repeats import check_start, direct_call_of, run_of, running_node
 from ._langgraph_step_nodes import as_plain_result, is_node
-from ._replay import local
+from ._repeated_keys import Repeats
+from ._replay import digest, local
 from ._sources import package_of
+
+_repeats: ContextVar[Repeats | None] = ContextVar("flotilla.step_repeats", default=None)
 
 
 def _subclasses(kinds: object) -> list[Any]:
@@ -46,17 +52,46 @@ def _is_predicate(retry_on: object) -> bool:
     return callable(retry_on) and not isinstance(retry_on, type)
 
 
-async def guard_step(step: Step[..., Any], start: Callable[[], Awaitable[Any]]) -> Any:
-    """Refuses an at-most-once step that an earlier run of the node has made. That run may have undone it."""
+def guard_step(step: Step[..., Any], args: Any, kwargs: Any, start: StepStart) -> Coroutine[Any, Any, Any]:
+    """Encloses each step of a workflow that has run a graph."""
     if (config := running_node.get()) is None or is_own_step(step):
-        return await start()
+        return start()
+    # The table of a SQL step knows whether it has committed.
+    if not step._is_transactional:
+        start = functools.partial(_keeping_key, step, args, kwargs, config, start)
+    return _at_most_once(step, config, start) if step._at_most_once else start()
+
+
+async def _keeping_key(step: Step[..., Any], args: Any, kwargs: Any, config: Any, start: StepStart) -> Any:
+    """Gives a step that the retry of its node repeats the idempotency key of its failed call."""
+    # A node has one call, whose injected arguments differ between its attempts.
+    arguments = "" if is_node(step) else digest([step._options, step._describer.describe(args, kwargs)])
+    repeats = Repeats("step", step.name, arguments, None, direct_call_of("", config, None))
+    with repeats.noting_failure():
+        await repeats.find_key()
+        _repeats.set(repeats)
+        try:
+            return await start()
+        finally:
+            _repeats.set(None)
+
+
+def inherit_key() -> None:
+    """Precedes each attempt of a step."""
+    if (repeats := _repeats.get()) is not None:
+        repeats.inherit_key()
+
+
+async def _at_most_once(step: Step[..., Any], config: Any, start: StepStart) -> Any:
+    """Refuses a step that an earlier run of the node has made. That run may have undone it."""
     run = run_of(config)
     runs = local(("unrepeatable steps", run.task_id, enclosing_call.get(), step.name, step._options), list[Any])
     if any(each is not run for each in runs):
         with noting():
             raise WrongState(
                 f"a node runs again, and would repeat at-most-once step '{step.name}'; "
-                "give it a node without a timeout that does nothing else, or call it in a @task before an interrupt"
+                "give it a node that does nothing else and that no timeout or failing sibling cancels, "
+                "or call it in a @task before an interrupt"
             )
     check_start(config, step.name, step.name, "step")
     runs.append(run)

@@ -20,7 +20,7 @@ from .._encoding import Duration
 from .._execution import in_workflow, required
 from ..errors import Rejected, WrongState
 from . import _langgraph_hooks
-from ._agent_runs import attempts_of_chains, enclosing_origin, own_place, started_tools
+from ._agent_runs import enclosing_origin, own_place, started_tools
 from ._aliases import copied
 from ._approvals import approve, denial
 from ._calls import (
@@ -48,7 +48,7 @@ from ._langgraph_inputs import inputs_of
 from ._langgraph_messages import conversations, with_messages
 from ._langgraph_nodes import once
 from ._langgraph_renames import channels, check_names, names_in
-from ._langgraph_repeats import RUNTIME, check_start, node_of, run_of, running_node
+from ._langgraph_repeats import RUNTIME, check_start, direct_call_of, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
 from ._langgraph_state_edits import may_edit
 from ._langgraph_states import GivenState, StateCopies, commands_in, has_members, members_in
@@ -57,7 +57,7 @@ from ._langgraph_surroundings import Surroundings
 from ._mcp_errors import check_answered
 from ._members import encoded_members
 from ._outputs import argument_defaults, complete_arguments, pending_defaults
-from ._repeated_keys import DirectCall, direct_call
+from ._repeated_keys import direct_call
 from ._replay import digest
 from ._request_sequences import check_last_request
 from ._subjects import SECRET, subject_of
@@ -284,7 +284,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
             was_kept = functools.partial(decisions().fixed, f"kept:{visible}", is_kept)
             is_kept |= await once(config, "defaults", f"kept:{visible}", was_kept)
         own_place.set(f"#{place}" if place else "")
-        direct_call.set(None if decisions().expects(call) else _direct_call(identity + binding, node, context))
+        direct_call.set(None if decisions().expects(call) else direct_call_of(identity + binding, node, context))
         try:
             asking = functools.partial(approve, call, timeout)
             if needs_approval:
@@ -304,12 +304,6 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
 
     wrapped = extended(inner, "tool", run, ainvoke, arun, _to_args_and_kwargs)
     return wrapped
-
-
-def _direct_call(identity: str, node: Any, context: object) -> DirectCall:
-    run = run_of(node)
-    attempts = (None, getattr(run, "node_attempt", 1)), *attempts_of_chains()
-    return DirectCall((identity, getattr(run, "task_id", None), id(context)), attempts)
 
 
 def _given(tool: BaseTool, input: Any) -> Any:

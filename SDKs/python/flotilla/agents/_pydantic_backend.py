@@ -37,7 +37,7 @@ from ._pydantic_mcp import note_tool
 from ._pydantic_results import returned, typed, with_base64, with_type
 from ._pydantic_sessions import current_sessions, relisted
 from ._pydantic_steps import ToolUsage, detached, is_def, tool_usage, warn_of_enqueued
-from ._pydantic_toolsets import all_inner_names, inner_name, listed, noting_tools
+from ._pydantic_toolsets import all_inner_names, declared_name, inner_name, listed, noting_tools, options_in
 from ._replay import digest
 from ._writers import access_of, tool_finders
 
@@ -142,13 +142,13 @@ async def _call_inline(
 ) -> Any:
     """A capability's hooks come before the toolsets that may still stop a call."""
     if not in_workflow():
-        if isinstance(function := getattr(self.tools.get(name), "function", None), Step):
+        if isinstance(function := getattr(self.tools.get(declared_name(tool, name)), "function", None), Step):
             check_plain_call(name, Options(at_most_once=function._at_most_once))
         # The attempts of a step would share the arguments.
         own = tool_args if tool_usage.get() is None else copied(tool_args, {})
         names = set(self.tools)
         # A delegate's hooks know a tool only by its prefixed name.
-        options = options_of(ctx).get(name, Options()) if nested_call.get() else Options()
+        options = options_in(options_of(ctx), name, tool) if nested_call.get() else Options()
         check_plain_call(name, options)
         try:
             result = await _call_function(self, name, own, ctx, tool)
@@ -168,7 +168,7 @@ async def _call_inline(
         return result if tool_usage.get() is None else _recordable(name, result)
     if tool.tool_def.timeout is not None or self.timeout is not None:
         refuse(f"a timeout would let the model repeat the steps of inline tool '{name}'; use flotilla.timeout in it")
-    if tool.tool_def.durable is False and options_of(ctx).get(name, Options()).at_most_once:
+    if tool.tool_def.durable is False and options_in(options_of(ctx), name, tool).at_most_once:
         refuse(f"every replay would repeat at-most-once tool '{name}'; remove its durable=False")
     call = await _admitted(name, ctx, "inline")
     defaults = await argument_defaults(name, tool_args, call.arguments or {})
@@ -176,7 +176,7 @@ async def _call_inline(
     return await call_tool(
         call,
         lambda: _call_function(self, name, arguments, ctx, tool),
-        _as_visible(Options(inline=True, stream=options_of(ctx).get(name, Options()).stream), call.name, ctx),
+        _as_visible(Options(inline=True, stream=options_in(options_of(ctx), name, tool).stream), call.name, ctx),
         lambda result: (getattr(result, "return_value", result), False),
         ctx.deps,
         waits=(ApprovalRequired, CallDeferred),
@@ -197,7 +197,7 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
     tools: Mapping[str, Options]
     #: Those of the tools that are not dynamic.
     functions: dict[str, object]
-    #: Those of the agent's own tools. A dynamic tool with a prefix does not share their options.
+    #: Those of the agent's own tools. A dynamic tool with a prefix shares only their `at_most_once`.
     static_names: set[str]
     #: The names with options that only an MCP server or a dynamic toolset may have, until a request has checked them.
     unchecked: set[str]
@@ -209,8 +209,8 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
     ) -> object:
         if isinstance(operation_id, durable.ToolsetCallToolId):
             name = cache_key[0]
-            if name not in self.tools and (inner := inner_name(operation_id, name)) not in self.static_names:
-                config = config if (own := self.tools.get(inner, config)).inline else own
+            if name not in self.tools and (inner := inner_name(operation_id, name)) != name:
+                config = self._inherited(name, inner, config)
             outcome = await self._call_tool(name, cache_key[1], cache_key[2], body, config, operation_id.toolset_kind)
             if (sessions := current_sessions.get()) is not None:
                 sessions.used.add(operation_id.toolset_id)
@@ -245,6 +245,19 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
 
         listing = functools.partial(noting_tools, functools.partial(detached, body), _dynamic_functions())
         return listed(await record(name, listing, config, await _occasion(name, cache_key)), operation_id)
+
+    def _inherited(self, name: str, inner: str, default: Options) -> Options:
+        """Returns the options of a dynamic tool that a toolset or its `prepare` function has renamed."""
+        own = self.tools.get(inner, default)
+        if inner not in self.static_names:
+            return default if own.inline else own
+        taken = dataclasses.replace(default, at_most_once=default.at_most_once or own.at_most_once)
+        if own != taken and not own.inline:
+            warn(
+                f"a dynamic tool takes only at_most_once from the options of the agent's own tool '{inner}'; "
+                f"give it options under the name '{name}'"
+            )
+        return taken
 
     def _check_names(self, agent: str, ctx: RunContext[Any], offered: list[Any]) -> None:
         """Only warns, because a server may add a tool later."""

@@ -1,5 +1,6 @@
 """Looks through the toolsets of pydantic-ai, whose wrappers hide a tool's function and its own name."""
 
+from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import Any
 
@@ -8,7 +9,7 @@ from pydantic_ai.durable_exec._toolset import DurableFunctionToolset
 from pydantic_ai.toolsets import DynamicToolset, FunctionToolset, PrefixedToolset, RenamedToolset, WrapperToolset
 
 from .._encoding import warn
-from ._calls import Body, refuse
+from ._calls import Body, Options, refuse
 from ._replay import local
 
 
@@ -36,6 +37,16 @@ async def _list_noted(self: Any, ctx: RunContext[Any]) -> Any:
     return tools
 
 
+def options_in(tools: Mapping[str, Options], name: str, tool: object) -> Options:
+    """Returns those of a toolset's tool, whose `prepare` function may have given it this name."""
+    return tools.get(name) or tools.get(declared_name(tool, name), Options())
+
+
+def declared_name(tool: object, name: str) -> str:
+    """Returns the name under which a `FunctionToolset` holds a tool, or else the given one."""
+    return getattr(tool, "original_name", None) or name
+
+
 def _unwrapped_name(tool: Any) -> str:
     """Returns the name that a tool has inside the toolsets that prefix or rename it."""
     name, toolset = tool.tool_def.name, tool.toolset
@@ -49,7 +60,7 @@ def _unwrapped_name(tool: Any) -> str:
         else:
             tool = tool.source_tool
             name, toolset = tool.tool_def.name, tool.toolset
-    return str(name)
+    return declared_name(tool, name)
 
 
 async def noting_tools(body: Body, functions: dict[str, object]) -> Any:

@@ -1,6 +1,7 @@
-"""Keeps the idempotency key of a failed tool call that its framework repeats. Each repeat is a new step."""
+"""Keeps the idempotency key of a failed tool call or step that a framework repeats. Each repeat is a new step."""
 
 import contextlib
+import dataclasses
 from collections.abc import Iterator
 from contextvars import ContextVar
 from typing import NamedTuple
@@ -11,7 +12,7 @@ from .._error_classes import causes
 from .._execution import required
 from ._decisions import decisions, starting_call
 from ._errors import CallFailed
-from ._replay import digest, local
+from ._replay import count, digest, local
 
 #: A call's node and the chains around it, each with the number of its attempt.
 _Attempts = tuple[tuple[object, int], ...]
@@ -24,14 +25,31 @@ class DirectCall(NamedTuple):
     attempts: _Attempts
 
 
-class _Failure(NamedTuple):
+@dataclasses.dataclass(eq=False)
+class _Failure:
     call: object
     attempts: _Attempts
-    time: float
+    #: The name of the record that may hold the key, and which use of that name it is.
+    record: tuple[str, int]
     #: It is empty if the failure has not recorded it.
     key: str
     #: It is empty unless this execution has run the step.
     seen_key: str
+
+    async def record_key(self) -> None:
+        """Keeps that of an attempt which has ended without recording it, as by a timeout."""
+        if not self.key:
+            self.key = await decisions().fixed(self.record[0], self.seen_key, self.record[1])
+
+
+def _recent_failures() -> list[_Failure]:
+    return local("recent failures", list)
+
+
+async def record_keys() -> None:
+    """Precedes the backoff of a retry, during which the run may be evicted."""
+    while failures := _recent_failures():
+        await failures.pop().record_key()
 
 
 direct_call: ContextVar[DirectCall | None] = ContextVar("flotilla.direct_call", default=None)
@@ -52,13 +70,12 @@ def _is_retried(failed: _Attempts, own: _Attempts) -> bool:
 class Repeats:
     """One step of a call."""
 
-    def __init__(self, tool: str, arguments: str, agent: object) -> None:
-        direct = direct_call.get()
-        self._tool, self._attempts = tool, direct.attempts if direct else ()
+    def __init__(self, kind: str, name: str, arguments: str, agent: object, direct: DirectCall | None) -> None:
+        self._kind, self._name, self._attempts = kind, name, direct.attempts if direct else ()
         self._call = (agent, direct.identity) if direct else starting_call.get()
         #: Those with equal arguments that nothing has repeated.
         self._failures = local("failed calls", dict[object, list[_Failure]])
-        self._group = tool, arguments
+        self._group = kind, name, arguments
         failures = self._failures.get(self._group, [])
         earlier = [
             each
@@ -73,12 +90,13 @@ class Repeats:
         self._may_repeat = bool(repeated or (direct and failures))
 
     async def find_key(self) -> None:
-        """Precedes the step. It records the key of an attempt that has ended without doing so, as by a timeout."""
-        if (failure := self._repeated) is not None and not self._key:
-            self._key = await decisions().fixed(f"key:{digest([self._group, failure.time])}", failure.seen_key)
+        """Precedes the step."""
+        if (failure := self._repeated) is not None:
+            await failure.record_key()
+            self._key = failure.key
 
     def inherit_key(self) -> None:
-        """In the step: precedes the tool."""
+        """In the step: precedes the function."""
         attempt = _attempts.current.get()
         assert attempt is not None
         check = attempt.check_key
@@ -87,8 +105,8 @@ class Repeats:
             if check is not None:
                 check()
             warn(
-                f"tool '{self._tool}' has failed, and an equal call runs with another idempotency key; "
-                "if that is a retry, give the tool a retry of its own, or pass it a key"
+                f"{self._kind} '{self._name}' has failed, and an equal call runs with another idempotency key; "
+                f"if that is a retry, give the {self._kind} a retry of its own, or pass it a key"
             )
 
         if self._key:
@@ -107,6 +125,9 @@ class Repeats:
             links = [each for link in causes(problem) for each in (link, getattr(link, "cause", None))]
             key = self._key or next((each.key for each in links if isinstance(each, CallFailed)), "")
             seen = self._seen_key or (self._repeated.seen_key if self._repeated else "")
-            failure = _Failure(self._call, self._attempts, execution.time(), key, seen)
-            self._failures.setdefault(self._group, []).append(failure)
+            if not execution.is_over:
+                record = f"key:{digest([self._group, execution.time()])}"
+                failure = _Failure(self._call, self._attempts, (record, count(record)), key, seen)
+                self._failures.setdefault(self._group, []).append(failure)
+                _recent_failures().append(failure)
             raise
