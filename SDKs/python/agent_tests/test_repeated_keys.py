@@ -6,8 +6,9 @@ import contextlib
 import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import AgentMiddleware, ToolRetryMiddleware
+from langchain_core.runnables import RunnableLambda
 from langgraph.func import task
-from langgraph.graph import START, StateGraph
+from langgraph.graph import END, START, StateGraph
 from langgraph.types import RetryPolicy
 
 import flotilla
@@ -237,3 +238,86 @@ async def test_a_failed_step_keeps_its_key_across_an_eviction_during_the_backoff
         await run.resume()
         await run.result()
     assert keys == keys[:1] * 2
+
+
+@pytest.mark.parametrize("cleanup", ["saga", "handler", "empty saga"])
+async def test_a_step_that_cleanup_may_have_undone_gets_another_key(cleanup, caplog):
+    refund = flotilla.step(lambda: None, name="refund")
+
+    async def order(state):
+        try:
+            async with flotilla.compensating() as saga:
+                if cleanup == "saga":
+                    saga.undo(refund)
+                return await pay(state)
+        except flotilla.StepFailed:
+            if cleanup == "handler":
+                await refund()
+            raise
+
+    _encoding.warn.cache_clear()
+    pay = paying(keys := [], 1)
+    await result_of(graph_of(order))
+    assert (keys[0] != keys[1]) == ("another idempotency key" in caplog.text) == (cleanup != "empty saga")
+    caplog.clear()
+
+
+class Account:
+    def __init__(self, keys):
+        self.keys = keys
+
+    @flotilla.step
+    def credit(self):
+        self.keys.append(flotilla.current_step().idempotency_key)
+        if len(self.keys) == 1:
+            raise ConnectionError("lost")
+
+
+@pytest.mark.parametrize("difference", ["object", "middle of a list", "owner"])
+async def test_a_step_with_other_arguments_does_not_take_the_key(difference, caplog):
+    async def order(state):
+        number = next(attempts)
+        if difference == "owner":
+            return await accounts[number].credit()
+        return await pay(accounts[number] if difference == "object" else [0] * 50 + [number] + [0] * 50)
+
+    async def ask(script):
+        nonlocal attempts
+        attempts = iter(range(2))
+        return await graph_of(order)(script)
+
+    pay, attempts = paying(keys := [], 1), iter(())
+    accounts = [Account(keys), Account(keys)]
+    await result_of(ask)
+    assert keys[0] != keys[1]
+    caplog.clear()
+
+
+async def test_a_router_with_another_state_does_not_take_the_key(caplog):
+    pay = paying(keys := [], 1)
+    router = flotilla.step(lambda state: pay.function(state) or END, name="route")
+
+    async def ask(script):
+        attempts, policy = iter(range(2)), RetryPolicy(initial_interval=0.01)
+        builder = StateGraph(dict).add_node("count", lambda state: {"attempt": next(attempts)}, retry_policy=policy)
+        return await builder.add_edge(START, "count").add_conditional_edges("count", router).compile().ainvoke({})
+
+    await result_of(ask)
+    assert keys[0] != keys[1]
+    caplog.clear()
+
+
+async def test_the_retry_of_a_chain_outside_a_graph_keeps_the_key_of_a_step():
+    chain = RunnableLambda(caller_of(paying(keys := []))).with_retry()
+    await result_of(lambda _: chain.ainvoke({}))
+    assert keys == keys[:1] * 3
+
+
+async def test_retry_middleware_keeps_the_key_of_a_step_in_an_inline_tool():
+    async def charge() -> str:
+        """Pays."""
+        return str(await pay({}))
+
+    pay = paying(keys := [])
+    await result_of(retrying(tool(charge, inline=True)), "charge;charge")
+    assert keys[0] == keys[1] == keys[2] != keys[3]

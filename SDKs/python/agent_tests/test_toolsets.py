@@ -235,3 +235,16 @@ async def test_a_provider_that_does_not_notice_a_missing_finish_reason_is_retrie
     with pytest.raises(flotilla.RunFailed, match="require_finish_signal=False"):
         await result_of(output(agent), "hello")
     assert len(requests) == 2
+
+
+@pytest.mark.parametrize("is_dynamic", [False, True])
+@pytest.mark.parametrize("name", ["refund", "issue_refund"])
+async def test_a_tool_is_at_most_once_if_any_of_its_names_is(name, is_dynamic):
+    tool = Tool(unanswered(calls := []), prepare=rename, timeout=0.05)
+    toolset = FunctionToolset([tool], id="bank").prefixed("bank")
+    options = {name: ToolOptions(at_most_once=True), "bank_issue_refund": ToolOptions(stream=False)}
+    # Only with a dynamic toolset may options have a name that no static tool declares.
+    toolsets = [DynamicToolset(lambda _: toolset if is_dynamic else None, id="own"), *[toolset] * (not is_dynamic)]
+    with pytest.raises(flotilla.RunFailed, match="outcomeUnknown"):
+        await result_of(output(shop(Durability(tools=options), toolsets=toolsets)), "bank_issue_refund")
+    assert calls == ["refund"]

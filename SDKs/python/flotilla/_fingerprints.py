@@ -69,6 +69,10 @@ class Describer:
         vars(own).update(vars(self), _name=f"{self._name}@{place}")
         return own
 
+    def bound_values(self) -> list[object]:
+        """Returns what a call gets besides its own arguments and its object."""
+        return [*self._args, *self._kwargs.values(), *values_of(self._cells).values()]
+
     def describe(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
         """Returns the description of a call. This never fails."""
         if kwargs or self._args or self._kwargs:

@@ -33,7 +33,7 @@ ScopeKind = Literal["plain", "saga", "failing saga", "handler", "shield", "item"
 class Scope:
     """A part of the workflow function that the engine knows by number."""
 
-    __slots__ = ("has_failed_sibling", "is_abandoned", "is_open", "kind", "number", "outer")
+    __slots__ = ("has_failed_sibling", "has_undos", "is_abandoned", "is_open", "kind", "number", "outer")
 
     def __init__(self, number: int, outer: "Scope | None", kind: ScopeKind = "plain") -> None:
         self.kind = kind
@@ -44,6 +44,8 @@ class Scope:
         self.is_abandoned = False
         #: Whether the failure of another item has ended its map.
         self.has_failed_sibling = False
+        #: Whether it is a saga with undo steps.
+        self.has_undos = False
 
     def nearest(self) -> "Scope":
         """Returns this scope, or the nearest open one around it."""

@@ -118,6 +118,7 @@ class Compensation:
         )
         step._bind(execution, number, *kept)
         self._undos.append(number)
+        saga.has_undos = True
 
 
 def _tasks_in(scope: Scope, execution: Execution) -> list[Branch]:

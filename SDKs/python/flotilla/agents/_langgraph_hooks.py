@@ -33,7 +33,7 @@ from langgraph.store.memory import InMemoryStore
 from langgraph.types import Command
 
 from .. import _attempts, _loop
-from .._execution import in_workflow, required, running
+from .._execution import Execution, in_workflow, required, running
 from ..errors import WrongState
 from . import (
     _langgraph_chains,
@@ -226,8 +226,7 @@ def _in_node(config: Any, input: object) -> Iterator[None]:
     numbering, started = asking, None
     if in_workflow() and config and "configurable" in config and (run := run_of(config)):
         running_node.set(config)
-        execution = required("a node")
-        execution.guard_step, execution.revise_result = _langgraph_steps.guard_step, _langgraph_steps.revise_result
+        required("a node").revise_result = _langgraph_steps.revise_result
         if (own := requests_of(config).setdefault(run.task_id, Requests())) not in holders:
             enclosing_requests.set((*holders, own))
         if SCRATCHPAD in config["configurable"] and (outer is None or run_of(outer) is not run):
@@ -420,6 +419,7 @@ def install() -> None:
     ):
         setattr(kind, name, _outside_workflows(getattr(kind, name), problem))
     register_configure_hook(_Guard(), inheritable=False)  # type: ignore[arg-type]
+    Execution.guard_step = staticmethod(_langgraph_steps.guard_step)
     _attempts.preparations.extend([_leave_callbacks, _langgraph_steps.inherit_key])
     # LangChain hands each plain function to a thread, even a router or a parser.
     _loop.inline_executor_callers.update(

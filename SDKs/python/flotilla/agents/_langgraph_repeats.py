@@ -40,9 +40,9 @@ def place_of_node(config: Any, *inner: str) -> str:
     return "/".join(dict.fromkeys([*graphs, *nodes, *inner]))
 
 
-def direct_call_of(identity: str, node: Any, context: object) -> DirectCall:
-    """Takes the config of the node that makes a call."""
-    run = run_of(node)
+def direct_call_of(identity: object, node: Any, context: object) -> DirectCall:
+    """Takes the config of the node that makes a call, or None."""
+    run = node and run_of(node)
     attempts = (None, getattr(run, "node_attempt", 1)), *attempts_of_chains()
     return DirectCall((identity, getattr(run, "task_id", None), id(context)), attempts)
 

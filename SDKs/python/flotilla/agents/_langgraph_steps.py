@@ -1,27 +1,34 @@
 """The steps of a node: its retry policy judges their errors, keeps their keys, and repeats no at-most-once one."""
 
+import asyncio
 import builtins
 import contextlib
 import functools
+import sys
 from collections.abc import Coroutine
 from contextvars import ContextVar
 from typing import Any
 
 from langgraph._internal._retry import default_retry_on
+from langgraph._internal._runnable import KWARGS_CONFIG_KEYS
 
 from .._execution import StepStart
 from .._steps import Step
 from ..errors import RunCancelled, StepFailed, WrongState
-from ._agent_runs import UNRECORDED, noting
+from ._agent_runs import UNRECORDED, attempts_of_chains, noting
 from ._calls import is_own_step
+from ._decisions import OpenCall, starting_call
 from ._langgraph_messages import with_present_ids
 from ._langgraph_nodes import enclosing_call
 from ._langgraph_repeats import check_start, direct_call_of, run_of, running_node
 from ._langgraph_step_nodes import as_plain_result, is_node
-from ._repeated_keys import Repeats
+from ._repeated_keys import Repeats, note_cleanup
 from ._replay import digest, local
 from ._sources import package_of
+from ._step_arguments import Arguments
 
+#: These arguments of a node differ between its attempts.
+_INJECTED = frozenset(name for name, *_ in KWARGS_CONFIG_KEYS)
 _repeats: ContextVar[Repeats | None] = ContextVar("flotilla.step_repeats", default=None)
 
 
@@ -53,25 +60,35 @@ def _is_predicate(retry_on: object) -> bool:
 
 
 def guard_step(step: Step[..., Any], args: Any, kwargs: Any, start: StepStart) -> Coroutine[Any, Any, Any]:
-    """Encloses each step of a workflow that has run a graph."""
-    if (config := running_node.get()) is None or is_own_step(step):
+    """Encloses each step of a workflow."""
+    if ((config := running_node.get()) is None and not attempts_of_chains()) or is_own_step(step):
         return start()
+    if (handled := sys.exception()) is not None:
+        note_cleanup(handled)
     # The table of a SQL step knows whether it has committed.
     if not step._is_transactional:
         start = functools.partial(_keeping_key, step, args, kwargs, config, start)
-    return _at_most_once(step, config, start) if step._at_most_once else start()
+    return _at_most_once(step, config, start) if step._at_most_once and config else start()
 
 
 async def _keeping_key(step: Step[..., Any], args: Any, kwargs: Any, config: Any, start: StepStart) -> Any:
-    """Gives a step that the retry of its node repeats the idempotency key of its failed call."""
-    # A node has one call, whose injected arguments differ between its attempts.
-    arguments = "" if is_node(step) else digest([step._options, step._describer.describe(args, kwargs)])
-    repeats = Repeats("step", step.name, arguments, None, direct_call_of("", config, None))
-    with repeats.noting_failure():
+    """Gives a step that a retry of its node, its chain or its inline tool repeats the key of its failed call."""
+    named = [item for name, item in kwargs.items() if not (is_node(step) and name in _INJECTED)]
+    owner = getattr(step.function, "__self__", None)
+    arguments = Arguments([owner, *step._describer.bound_values(), *args, *named])
+    direct = direct_call_of(arguments, config, None)
+    if isinstance(tool := starting_call.get(), OpenCall) and tool.decisions[-1:] == ["inline"]:
+        direct = direct._replace(attempts=(direct.attempts[0], (tool, len(tool.decisions)), *direct.attempts[1:]))
+    description = "" if is_node(step) else digest([step._options, step._describer.describe(args, kwargs)])
+    with (repeats := Repeats("step", step.name, description, None, direct)).noting_failure():
         await repeats.find_key()
         _repeats.set(repeats)
         try:
             return await start()
+        except (Exception, asyncio.CancelledError):
+            # The node may change them before its retry.
+            arguments.marks()
+            raise
         finally:
             _repeats.set(None)
 

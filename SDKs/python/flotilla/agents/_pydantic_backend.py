@@ -37,7 +37,7 @@ from ._pydantic_mcp import note_tool
 from ._pydantic_results import returned, typed, with_base64, with_type
 from ._pydantic_sessions import current_sessions, relisted
 from ._pydantic_steps import ToolUsage, detached, is_def, tool_usage, warn_of_enqueued
-from ._pydantic_toolsets import all_inner_names, declared_name, inner_name, listed, noting_tools, options_in
+from ._pydantic_toolsets import all_inner_names, combined, declared_name, inner_names, listed, noting_tools, options_in
 from ._replay import digest
 from ._writers import access_of, tool_finders
 
@@ -209,8 +209,8 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
     ) -> object:
         if isinstance(operation_id, durable.ToolsetCallToolId):
             name = cache_key[0]
-            if name not in self.tools and (inner := inner_name(operation_id, name)) != name:
-                config = self._inherited(name, inner, config)
+            inherited = (self._inherited(name, each) for each in inner_names(operation_id, name) if each != name)
+            config = combined([config if name in self.tools else None, *inherited]) or config
             outcome = await self._call_tool(name, cache_key[1], cache_key[2], body, config, operation_id.toolset_kind)
             if (sessions := current_sessions.get()) is not None:
                 sessions.used.add(operation_id.toolset_id)
@@ -246,13 +246,13 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         listing = functools.partial(noting_tools, functools.partial(detached, body), _dynamic_functions())
         return listed(await record(name, listing, config, await _occasion(name, cache_key)), operation_id)
 
-    def _inherited(self, name: str, inner: str, default: Options) -> Options:
-        """Returns the options of a dynamic tool that a toolset or its `prepare` function has renamed."""
-        own = self.tools.get(inner, default)
+    def _inherited(self, name: str, inner: str) -> Options | None:
+        """Returns the options that a dynamic tool gets by one of its other names."""
+        if (own := self.tools.get(inner)) is None or own.inline:
+            return None
         if inner not in self.static_names:
-            return default if own.inline else own
-        taken = dataclasses.replace(default, at_most_once=default.at_most_once or own.at_most_once)
-        if own != taken and not own.inline:
+            return own
+        if own != (taken := Options(at_most_once=own.at_most_once)) and name not in self.tools:
             warn(
                 f"a dynamic tool takes only at_most_once from the options of the agent's own tool '{inner}'; "
                 f"give it options under the name '{name}'"
@@ -288,9 +288,9 @@ class Backend(durable.JournalCallableOperationBackend[Options]):
         usage = ToolUsage(ctx)
         function = (_dynamic_functions() if kind == "dynamic" else self.functions).get(name)
         call = await _admitted(name, ctx, "step", access_of(function, ctx.deps))
-        if call.name != name and not self.tools.get(call.name, options).inline:
+        if call.name != name and (visible := self.tools.get(call.name)) and not visible.inline:
             # The model knows the tool of a prefixed or renamed toolset by another name.
-            options = self.tools.get(call.name, options).around(function)
+            options = (combined([visible, options]) or visible).around(function)
         closure, options = function if self.is_local else None, _as_visible(options, call.name, ctx)
         outcome = await call_tool(
             call, counted, options, _shown, ctx.deps, closure=closure, is_blocking=is_def(function), usage=usage

@@ -1,6 +1,7 @@
 """Looks through the toolsets of pydantic-ai, whose wrappers hide a tool's function and its own name."""
 
-from collections.abc import Mapping
+import dataclasses
+from collections.abc import Iterable, Mapping
 from contextvars import ContextVar
 from typing import Any
 
@@ -39,7 +40,15 @@ async def _list_noted(self: Any, ctx: RunContext[Any]) -> Any:
 
 def options_in(tools: Mapping[str, Options], name: str, tool: object) -> Options:
     """Returns those of a toolset's tool, whose `prepare` function may have given it this name."""
-    return tools.get(name) or tools.get(declared_name(tool, name), Options())
+    return combined(tools.get(each) for each in (name, declared_name(tool, name))) or Options()
+
+
+def combined(candidates: Iterable[Options | None]) -> Options | None:
+    """Takes the options under each name of a tool. The first decide, but no name hides the protection of another."""
+    if not (found := [each for each in candidates if each is not None]):
+        return None
+    at_most_once = not found[0].inline and any(each.at_most_once for each in found)
+    return dataclasses.replace(found[0], at_most_once=at_most_once, stream=all(each.stream for each in found))
 
 
 def declared_name(tool: object, name: str) -> str:
@@ -47,8 +56,8 @@ def declared_name(tool: object, name: str) -> str:
     return getattr(tool, "original_name", None) or name
 
 
-def _unwrapped_name(tool: Any) -> str:
-    """Returns the name that a tool has inside the toolsets that prefix or rename it."""
+def _unwrapped_names(tool: Any) -> list[str]:
+    """Returns the name that a tool has inside the toolsets that prefix or rename it, and its declared one."""
     name, toolset = tool.tool_def.name, tool.toolset
     while hasattr(tool, "source_tool") or isinstance(toolset, WrapperToolset):
         if isinstance(toolset, PrefixedToolset):
@@ -60,7 +69,7 @@ def _unwrapped_name(tool: Any) -> str:
         else:
             tool = tool.source_tool
             name, toolset = tool.tool_def.name, tool.toolset
-    return declared_name(tool, name)
+    return [name, declared_name(tool, name)]
 
 
 async def noting_tools(body: Body, functions: dict[str, object]) -> Any:
@@ -68,21 +77,21 @@ async def noting_tools(body: Body, functions: dict[str, object]) -> Any:
     _listed.set(tools := dict[str, Any]())
     result = await body()
     functions.update({name: function_of(each) for name, each in tools.items()})
-    names = {name: inner for name, each in tools.items() if (inner := _unwrapped_name(each)) != name}
+    names = {name: inner for name, each in tools.items() if (inner := _unwrapped_names(each)) != [name, name]}
     return {_LISTED: result, "names": names} if names else result
 
 
-def _by_toolset() -> dict[object, dict[str, str]]:
+def _by_toolset() -> dict[object, dict[str, list[str]]]:
     return local("inner names", dict)
 
 
-def _inner_names(operation: Any) -> dict[str, str]:
+def _inner_names(operation: Any) -> dict[str, list[str]]:
     return _by_toolset().setdefault(operation.toolset_id, {})
 
 
 def all_inner_names() -> list[str]:
     """Returns those of the tools that this execution has listed."""
-    return [name for names in _by_toolset().values() for name in names.values()]
+    return [name for names in _by_toolset().values() for inner in names.values() for name in inner]
 
 
 def listed(recorded: Any, operation: object) -> Any:
@@ -93,9 +102,9 @@ def listed(recorded: Any, operation: object) -> Any:
     return recorded[_LISTED]
 
 
-def inner_name(operation: object, name: str) -> str:
-    """Returns the name of a listed tool without a toolset's prefix."""
-    return _inner_names(operation).get(name, name)
+def inner_names(operation: object, name: str) -> list[str]:
+    """Returns the other names of a listed tool, such as that without a toolset's prefix."""
+    return _inner_names(operation).get(name, [])
 
 
 def _is_own(value: object) -> bool:

@@ -6,16 +6,18 @@ from collections.abc import Iterator
 from contextvars import ContextVar
 from typing import NamedTuple
 
-from .. import _attempts
+from .. import _attempts, _failures
 from .._encoding import warn
 from .._error_classes import causes
 from .._execution import required
+from .._loop import Scope
 from ._decisions import decisions, starting_call
 from ._errors import CallFailed
 from ._replay import count, digest, local
 
 #: A call's node and the chains around it, each with the number of its attempt.
 _Attempts = tuple[tuple[object, int], ...]
+_NUMBERS = "_flotilla_failed_calls"
 
 
 class DirectCall(NamedTuple):
@@ -35,6 +37,16 @@ class _Failure:
     key: str
     #: It is empty unless this execution has run the step.
     seen_key: str
+    #: Its error has this too. A reference would keep that error's frames alive.
+    number: int
+    scope: Scope | None
+
+    def may_be_undone(self) -> bool:
+        """A receiver would drop the repeat of a call that cleanup has undone."""
+        scope = self.scope
+        while scope is not None and not (scope.kind == "failing saga" and scope.has_undos):
+            scope = scope.outer
+        return self.number in _cleaned_up() or scope is not None
 
     async def record_key(self) -> None:
         """Keeps that of an attempt which has ended without recording it, as by a timeout."""
@@ -44,6 +56,15 @@ class _Failure:
 
 def _recent_failures() -> list[_Failure]:
     return local("recent failures", list)
+
+
+def _cleaned_up() -> set[int]:
+    return local("failures with cleanup", set)
+
+
+def note_cleanup(handled: BaseException) -> None:
+    """Precedes a step that workflow code calls while it handles an error."""
+    _cleaned_up().update(number for each in _failures.chain(handled) for number in vars(each).get(_NUMBERS, ()))
 
 
 async def record_keys() -> None:
@@ -86,8 +107,9 @@ class Repeats:
         in_chain = [each for each in earlier if each.attempts[:1] == self._attempts[:1]]
         if repeated := next(iter(in_chain[-1:] + earlier), None):
             failures.remove(repeated)
-        self._repeated, self._key, self._seen_key = repeated, repeated.key if repeated else "", ""
         self._may_repeat = bool(repeated or (direct and failures))
+        self._repeated = repeated = None if repeated and repeated.may_be_undone() else repeated
+        self._key, self._seen_key = repeated.key if repeated else "", ""
 
     async def find_key(self) -> None:
         """Precedes the step."""
@@ -119,6 +141,7 @@ class Repeats:
     def noting_failure(self) -> Iterator[None]:
         """Encloses the step."""
         execution = required("a tool")
+        scope = execution.branch().scope
         try:
             yield
         except BaseException as problem:
@@ -127,7 +150,10 @@ class Repeats:
             seen = self._seen_key or (self._repeated.seen_key if self._repeated else "")
             if not execution.is_over:
                 record = f"key:{digest([self._group, execution.time()])}"
-                failure = _Failure(self._call, self._attempts, (record, count(record)), key, seen)
+                failure = _Failure(
+                    self._call, self._attempts, (record, count(record)), key, seen, count("failure"), scope
+                )
+                vars(problem).setdefault(_NUMBERS, []).append(failure.number)
                 self._failures.setdefault(self._group, []).append(failure)
                 _recent_failures().append(failure)
             raise
