@@ -5,21 +5,23 @@ import contextlib
 import dataclasses
 import functools
 import operator
-from typing import Annotated, Literal, TypedDict
+from typing import Annotated, Any, Literal, TypedDict
 
 import pydantic
 import pytest
 from langchain.agents import create_agent
 from langchain.agents.middleware import dynamic_prompt
-from langchain_core.messages import AIMessage, AnyMessage, RemoveMessage, SystemMessage
+from langchain_core.messages import AIMessage, AnyMessage, RemoveMessage, SystemMessage, ToolMessage
 from langchain_openai import ChatOpenAI
 from langgraph._internal._runnable import RunnableCallable
 from langgraph.func import task
 from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.prebuilt import ToolNode, ToolRuntime
 from langgraph.runtime import get_runtime
 from langgraph.types import Command, RetryPolicy, Send, interrupt
 
 import flotilla
+from flotilla import langgraph
 from flotilla.langgraph import checkpointer
 from shops import deployed, reason_for_pause, result_of
 from test_langgraph import THREAD, chat, confirm, output, result_of_node
@@ -161,6 +163,31 @@ async def after_deploy(node, *prompts):
 @pytest.mark.parametrize(("node", "texts"), [(extending, ["old", "hello", "found"]), (removing, ["hello"])])
 async def test_the_result_of_a_step_inside_a_node_has_the_present_ids_of_its_messages(node, texts, prompt):
     assert await after_deploy(node, prompt) == texts
+
+
+class Outbox(MessagesState):
+    sent: Any
+
+
+@pytest.mark.parametrize("kind", [list, set, dict.fromkeys])
+@pytest.mark.parametrize("caller", ["step", "tool"])
+async def test_an_update_has_the_present_ids_of_the_messages_that_it_names(caller, kind):
+    def deliver(state):
+        return {"sent": kind([state["messages"][0].id])}
+
+    async def send(runtime: ToolRuntime) -> Command:
+        """Sends."""
+        return Command(update=deliver(runtime.state) | {"messages": [ToolMessage("sent", tool_call_id="call")]})
+
+    async def body(settings, wait):
+        call = AIMessage("", tool_calls=[{"name": "send", "args": {}, "id": "call"}])
+        state = await graph.ainvoke({"messages": [settings["greeting"], call]})
+        await wait()
+        return [[*state["sent"]] == [state["messages"][0].id]]
+
+    graph = sequence(Outbox, flotilla.step(deliver) if caller == "step" else ToolNode([langgraph.tool(send)])).compile()
+    async with deployed({"greeting": SystemMessage("hi")}, {"greeting": SystemMessage("hi")}, body) as run:
+        assert await run.result(timeout=30) == [True]
 
 
 async def test_equal_results_for_other_messages_keep_their_ids():

@@ -53,8 +53,6 @@ _INTERRUPTION_PATCH = "flotilla.cancel-before-timeout"
 # The test kit does not compare these payloads. It shows the arguments of steps itself, and drawn defaults differ.
 _UNCOMPARED = (frames.STEP, frames.UNDO, frames.FIX_INPUT)
 
-StepStart = Callable[[], Coroutine[Any, Any, Any]]
-
 
 class Execution(WorkflowLoop):
     """One pass of a workflow function from its start."""
@@ -77,8 +75,8 @@ class Execution(WorkflowLoop):
     outlasting_steps: "OutlastingSteps | None" = None
     #: Whether one retry by an operator may redo several failures.
     redoes_siblings = True
-    #: Gets each step, its arguments and a function that calls it, because a graph may run its node again.
-    guard_step: Callable[[Any, Any, Any, StepStart], Coroutine[Any, Any, Any]] | None = None
+    #: Takes the place of `Step._record`, because a graph may run its node again.
+    guard_step: Callable[[Any, "Execution", Any, Any], Coroutine[Any, Any, Any]] | None = None
     #: Gets each step with its arguments and its recorded result, which may have IDs that differ in a replay.
     revise_result: Callable[[Any, tuple[Any, ...], dict[str, Any], bytes], Awaitable[bytes]] | None = None
     #: Gets the error of the function, or None, when its outcome goes to the engine.

@@ -202,7 +202,7 @@ class Step(Generic[P, R]):
             if self._hazards.calls_left > 0:
                 warn_if_wrapped(self)
             if loop.guard_step is not None:
-                recorded = loop.guard_step(self, args, kwargs, functools.partial(self._record, loop, args, kwargs))
+                recorded = loop.guard_step(self, loop, args, kwargs)
             else:
                 recorded = self._record(loop, args, kwargs)
             # Python's warning of a call that is never awaited shows this name.

@@ -3,10 +3,11 @@
 Such a run pauses only where it would repeat work. LangGraph may have any version here.
 """
 
+import functools
 import sys
 import types
 import weakref
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any
 
 from ._agent_frameworks import LANGGRAPH_REMEDY, lacks_langgraph_adapter
@@ -14,7 +15,7 @@ from ._encoding import warn
 from .errors import OutcomeUnknown, RunCancelled
 
 if TYPE_CHECKING:
-    from ._execution import Execution, StepStart
+    from ._execution import Execution
 
 #: For each checkpointer: the passes of workflow functions that have used it, by their run and their thread.
 _users = weakref.WeakKeyDictionary[object, dict[object, int]]()
@@ -56,10 +57,11 @@ class _StepGuard:
     def __init__(self, execution: "Execution") -> None:
         self._execution, self._callers = execution, dict[object, list[object]]()
 
-    def __call__(self, step: Any, args: object, kwargs: object, start: "StepStart") -> Coroutine[Any, Any, Any]:
+    def __call__(self, step: Any, *call: Any) -> Coroutine[Any, Any, Any]:
+        start: Callable[[], Coroutine[Any, Any, Any]] = functools.partial(step._record, *call)
         return self._call_once(step, start) if step._at_most_once else start()
 
-    async def _call_once(self, step: Any, start: "StepStart") -> Any:
+    async def _call_once(self, step: Any, start: Callable[[], Awaitable[Any]]) -> Any:
         if (run := _node_run()) is None:
             return await start()
         runs = self._callers.setdefault((run.task_id, step.name, step._options), [])

@@ -36,7 +36,7 @@ from .agents._calls import Options, refuse
 from .agents._connections import guard_connections
 from .agents._events import without_iterators
 from .agents._langgraph_caches import DeferredCache, with_deferred_cache
-from .agents._langgraph_configs import detach
+from .agents._langgraph_configs import detach, settings_of
 from .agents._langgraph_nodes import once
 from .agents._langgraph_repeats import place_of_node
 from .agents._langgraph_sends import Branches
@@ -177,7 +177,7 @@ def model(inner: M, /, *, retry: Retry = MODEL_RETRY, stream: bool = True) -> M:
         async def start() -> Any:
             answered = {each.tool_call_id for each in messages if isinstance(each, ToolMessage)}
             own, schemas = ensure_config(), _schemas(kwargs.get("tools"))
-            context, given = _langgraph_tools.context_of(own), _langgraph_tools.settings_of(own)
+            context, given = _langgraph_tools.context_of(own), settings_of(own)
             return await request_model(
                 request,
                 options,

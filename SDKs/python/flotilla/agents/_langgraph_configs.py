@@ -7,7 +7,7 @@ from langchain_core.runnables.config import ensure_config, var_child_runnable_co
 from langgraph.errors import GraphBubbleUp
 
 from ._langgraph_repeats import RUNTIME
-from ._members import unchangeable
+from ._members import encoded_members, unchangeable
 
 INTERNAL = ("__pregel", "checkpoint_id", "checkpoint_map", "checkpoint_ns")
 CHECKPOINTER = "__pregel_checkpointer"
@@ -15,6 +15,13 @@ CHECKPOINTER = "__pregel_checkpointer"
 
 def discard(chunk: object) -> None:
     """The stream writer of a step."""
+
+
+def settings_of(config: Any) -> dict[str, bytes]:
+    """Returns the application's data in a config."""
+    return encoded_members(
+        {name: item for name, item in config["configurable"].items() if not name.startswith(INTERNAL)}
+    )
 
 
 def detach(config: Any) -> Any:

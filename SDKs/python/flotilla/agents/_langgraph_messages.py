@@ -4,12 +4,14 @@ A deploy that edits a message also changes its ID, so a recorded copy would come
 A message of a module gets another ID in each process.
 """
 
+import base64
 import collections
 import contextlib
 import copy
 import dataclasses
+import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from langchain_core.messages import BaseMessage, RemoveMessage
@@ -129,6 +131,14 @@ class Conversations:
                 warn(f"{caller} has removed or moved messages in place, which their reducer may ignore")
         return True
 
+    def named_ids(self, result: object) -> dict[str, Any]:
+        """Returns the places of the messages whose IDs a result has outside messages, as in a list of sent ones."""
+        with contextlib.suppress(RecursionError):
+            text = repr(replaced(result, _is_message, lambda _: "", BaseMessage)) if self._places else ""
+            named = map(bytes.decode, _GENERATED_ID.findall(text.encode(errors="replace")))
+            return {id: self._places[id] for id in named if id in self._places}
+        return {}
+
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
         """Returns a result with references to the unchanged messages, and the places of the IDs that it has."""
         places: dict[str, Any] = {}
@@ -195,14 +205,39 @@ async def with_present_ids(step: str, given: dict[str, Any], payload: bytes) -> 
     places = _places_in(groups)
     own = encode({id: place for id, place in places.items() if id in named})
     execution, key = required("a step"), f"messages:{digest([step, payload])}"
-    for id, (name, index, size) in parse(await execution._fix_defaults(key, count(key), own)).items():
+    recorded = parse(await execution._fix_defaults(key, count(key), own))
+    for id, present in _changed_ids(f"step '{step}'", recorded, groups, named):
+        payload = payload.replace(id.encode(), encode(present)[1:-1])
+    return payload
+
+
+def with_named_ids(caller: str, record: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
+    """Gives the record of an update the present form of the IDs that `Conversations.named_ids` has found."""
+    for id, present in _changed_ids(caller, record["ids"], _groups(given), record["ids"]) if "ids" in record else ():
+        record = json.loads(json.dumps(record).replace(id, json.dumps(present)[1:-1]))
+        if "data" in record and len(old := id.encode()) == len(new := present.encode()):
+            record["data"] = base64.b64encode(base64.b64decode(record["data"]).replace(old, new)).decode()
+        elif "data" in record:
+            _doubt_message(caller)
+    return record
+
+
+def _changed_ids(
+    caller: str, recorded: dict[str, Any], groups: dict[str, list[BaseMessage]], taken: Collection[str]
+) -> Iterator[tuple[str, str]]:
+    """Yields each recorded ID that no message has, with the ID of the message in its place."""
+    places = _places_in(groups)
+    for id, (name, index, size) in recorded.items():
         if id in places:
             continue
-        if len(group := groups.get(name, [])) == size and (present := group[index].id) and present not in named:
-            payload = payload.replace(id.encode(), encode(present)[1:-1])
+        if len(group := groups.get(name, [])) == size and (present := group[index].id) and present not in taken:
+            yield id, present
         else:
-            execution.doubt(
-                f"the result of step '{step}' refers to a message that its arguments lack, and the messages of its "
-                "type have changed; if you accept that, it counts as another message"
-            )
-    return payload
+            _doubt_message(caller)
+
+
+def _doubt_message(caller: str) -> None:
+    required("a step").doubt(
+        f"the result of {caller} refers to a message that its arguments lack, and the messages of its "
+        "type have changed; if you accept that, it counts as another message"
+    )

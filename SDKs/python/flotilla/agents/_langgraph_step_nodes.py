@@ -23,7 +23,7 @@ from ._decisions import decisions
 from ._errors import CallFailed, restore, without_inputs
 from ._events import has_large_number
 from ._langgraph_configs import ConfigCopies, discard, is_for_graph
-from ._langgraph_messages import has_references, with_messages
+from ._langgraph_messages import has_references, with_messages, with_named_ids
 from ._langgraph_renames import channels, check_names, names_in, names_of_route
 from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_graphs, running_node
 from ._langgraph_results import dump, load
@@ -63,7 +63,7 @@ async def as_plain_result(step: Step[..., Any], args: object, kwargs: object, pa
         return payload
     if not await _was_node(step.name, (recorded := json.loads(payload))[_KEY], is_one_now=False):
         return payload
-    if recorded.keys() - {_KEY, "names", "branch"} != {"update"}:
+    if recorded.keys() - {_KEY, "names", "branch", "ids"} != {"update"}:
         await required("a step").pause_and_wait(
             f"step '{step.name}' was recorded as a node or a task of a graph, and its result does not suit a plain "
             "call; roll back and resume the run, or guard the change with 'patched'"
@@ -230,15 +230,17 @@ class _NodeCall:
         edits = copies.check(f"step '{name}'", commands, sent)
         known = () if self._is_task else self._channels
         names = names_of_route(result, self._router, known) if self._router else names_in(commands, known)
+        ids = copies.conversations.named_ids(result)
         commands, places = copies.with_references(commands)
         recorded = {_KEY: self._place} | _dump(name, commands.update if isinstance(commands, _Update) else commands)
         links = links_in(result, copies.copies, has_references)
         branch = [self._marks, self._input] if self._marks else None
-        details = {"edits": edits, "places": places, "links": links, "names": names, "branch": branch}
+        details = {"edits": edits, "places": places, "ids": ids, "links": links, "names": names, "branch": branch}
         return recorded | {key: item for key, item in details.items() if item}
 
     def _restored(self, recorded: dict[str, Any]) -> Any:
         name = f"step '{self._step.name}'"
+        recorded = with_named_ids(name, recorded, self._state.bases)
         check_names(f"the recorded result of {name}", recorded.get("names", ()), self._channels)
         commands = _as_commands(recorded["update"] if "update" in recorded else load(recorded))
         if places := recorded.get("places"):

@@ -43,9 +43,9 @@ from ._langgraph_arguments import ArgumentCopies, without_message_ids
 from ._langgraph_bindings import binding_of, binding_of_copy, hidden_in
 from ._langgraph_callbacks import with_callbacks
 from ._langgraph_changes import keeping_changes
-from ._langgraph_configs import CHECKPOINTER, INTERNAL, ConfigCopies, discard, is_for_graph
+from ._langgraph_configs import CHECKPOINTER, ConfigCopies, discard, is_for_graph, settings_of
 from ._langgraph_inputs import inputs_of
-from ._langgraph_messages import conversations, with_messages
+from ._langgraph_messages import conversations, with_messages, with_named_ids
 from ._langgraph_nodes import once
 from ._langgraph_renames import channels, check_names, names_in
 from ._langgraph_repeats import RUNTIME, check_start, direct_call_of, node_of, run_of, running_node
@@ -261,6 +261,8 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 return outcome
             if names := outcome.get("names"):
                 check_names(f"the recorded result of tool '{call.name}'", names, channels())
+            if "ids" in outcome:
+                outcome = with_named_ids(f"tool '{call.name}'", outcome, state.take().bases)
             loaded = load(deepcopy(outcome))
             if places := outcome.get("places"):
                 loaded = with_messages(f"tool '{call.name}'", loaded, places, state.take().bases)
@@ -344,13 +346,6 @@ def _states_in(input: Any, call: ToolCall) -> dict[str, Any]:
     }
 
 
-def settings_of(config: Any) -> dict[str, bytes]:
-    """Returns the application's data in a config."""
-    return encoded_members(
-        {name: item for name, item in config["configurable"].items() if not name.startswith(INTERNAL)}
-    )
-
-
 def _own_settings(config: Any) -> dict[str, bytes]:
     """Returns the data in a config that differ from those of the running node."""
     own, inherited = settings_of(config), settings_of(running_node.get() or config)
@@ -417,8 +412,9 @@ async def _call(
         arguments.check(result)
         configs.check()
         names = names_in(commands_in(result), known)
+        ids = states.conversations.named_ids(commands_in(result))
         result, places = states.with_references(result)
-        details = {"edits": edits, "places": places, "names": names}
+        details = {"edits": edits, "places": places, "ids": ids, "names": names}
         return dump(result) | {name: item for name, item in details.items() if item}
 
     return await call_tool(
