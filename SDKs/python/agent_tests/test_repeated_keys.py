@@ -321,3 +321,17 @@ async def test_retry_middleware_keeps_the_key_of_a_step_in_an_inline_tool():
     pay = paying(keys := [])
     await result_of(retrying(tool(charge, inline=True)), "charge;charge")
     assert keys[0] == keys[1] == keys[2] != keys[3]
+
+
+async def test_the_log_names_a_kept_key_if_another_step_has_followed_the_failure(caplog):
+    async def order(state):
+        (result,) = await asyncio.gather(pay(state), return_exceptions=True)
+        if isinstance(result, Exception):
+            await flotilla.step(lambda: None, name="refund")()
+            raise result
+
+    _encoding.warn.cache_clear()
+    pay = paying(keys := [], 1)
+    await result_of(graph_of(order))
+    assert keys[0] == keys[1] and "if that has undone" in caplog.text
+    caplog.clear()

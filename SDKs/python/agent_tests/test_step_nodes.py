@@ -190,6 +190,31 @@ async def test_an_update_has_the_present_ids_of_the_messages_that_it_names(calle
         assert await run.result(timeout=30) == [True]
 
 
+async def test_a_new_message_has_the_present_id_of_the_one_that_it_answers():
+    def reply(state):
+        return {"messages": [AIMessage("yes", additional_kwargs={"reply_to": state["messages"][0].id})]}
+
+    async def body(settings, wait):
+        first, second = (await graph.ainvoke({"messages": [settings["greeting"]]}))["messages"]
+        await wait()
+        return [second.additional_kwargs["reply_to"] == first.id]
+
+    graph = sequence(MessagesState, flotilla.step(reply)).compile()
+    async with deployed({"greeting": SystemMessage("hi")}, {"greeting": SystemMessage("hi")}, body) as run:
+        assert await run.result(timeout=30) == [True]
+
+
+async def test_a_run_pauses_if_an_update_names_a_message_that_a_deploy_has_replaced():
+    async def body(settings, wait):
+        await graph.ainvoke({"messages": [settings["terms"]]})
+        await wait()
+        return []
+
+    graph = sequence(Outbox, flotilla.step(lambda state: {"sent": state["messages"][0].id}, name="send")).compile()
+    async with deployed({"terms": SystemMessage("old")}, {"terms": SystemMessage("new")}, body) as run:
+        assert "refers to a message" in await reason_for_pause(run)
+
+
 async def test_equal_results_for_other_messages_keep_their_ids():
     async def node(state):
         first = state["messages"][0]

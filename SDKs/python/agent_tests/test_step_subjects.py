@@ -3,14 +3,17 @@
 import asyncio
 import collections
 import dataclasses
+import uuid
 
 import pytest
+from langchain_core.runnables import RunnableLambda
 from langgraph.config import get_config
 from langgraph.runtime import get_runtime
 
 import flotilla
-from shops import deployed, reason_for_pause
+from shops import deploy, deployed, reason_for_pause, result_of
 from test_graph_renames import caller_of
+from test_repeated_keys import graph_of
 from test_step_nodes import sequence
 
 pytestmark = pytest.mark.flotilla
@@ -30,6 +33,14 @@ def from_service():
 SOURCES = {
     "service": (lambda state: {"name": from_service()}, lambda name: {"context": Customer(name)}),
     "runtime": (lambda state: {"name": get_runtime().context.region}, lambda name: {"context": Customer(region=name)}),
+    "generator": (
+        lambda state: {"name": next(get_runtime().context.region for _ in "a")},
+        lambda name: {"context": Customer(region=name)},
+    ),
+    "metadata": (
+        lambda state: {"name": get_config()["metadata"]["customer_id"]},
+        lambda name: {"config": {"metadata": {"customer_id": name}}},
+    ),
     "config": (
         lambda state: {"name": get_config()["configurable"]["shop"]},
         lambda name: {"config": {"configurable": {"shop": name}}},
@@ -83,3 +94,46 @@ async def test_parallel_customers_keep_their_results_in_another_order(source):
     graph = sequence(dict, flotilla.step(read, name="invoice")).compile()
     async with deployed({"names": ["ann", "bob"]}, {"names": ["bob", "ann"]}, body) as run:
         assert await run.result(timeout=30) == ["bob", "ann"]
+
+
+async def test_a_strict_replay_ignores_secrets_and_values_that_the_step_does_not_name():
+    step = flotilla.step(lambda state: {"name": get_runtime().context["api_key"] and "ann"}, name="invoice")
+
+    @flotilla.workflow(strict=True)
+    async def bill() -> dict:
+        context = {"customer_id": "ann"} | {name: str(uuid.uuid4())[:8] for name in ("api_key", "trace", "host_name")}
+        state = await sequence(dict, step).compile().ainvoke({}, context=context)
+        await flotilla.agents.approval("restart")
+        return state
+
+    async with asyncio.timeout(30), flotilla.Node([bill], memory=True) as node:
+        run = await node.start(bill)
+        await deploy(run, lambda: None)
+        assert await run.result() == {"name": "ann"}
+
+
+def charging(keys):
+    @flotilla.step
+    def charge(cents):
+        name = get_config()["configurable"].get("customer_id")
+        keys.append((name, flotilla.current_step().idempotency_key, get_config()["configurable"].get("tries")))
+        if [each[0] for each in keys].count(name) == 1 and name == "bob":
+            raise ConnectionError("lost")
+
+    return RunnableLambda(caller_of(charge))
+
+
+async def test_a_retry_keeps_the_key_of_the_customer_that_the_config_of_a_chain_names(caplog):
+    async def ask(script):
+        tries = iter(range(10))
+
+        async def bill(state):
+            for name in "ann", "bob":
+                await chain.ainvoke(5, {"configurable": {"customer_id": name, "tries": next(tries)}})
+
+        return await graph_of(bill)(script)
+
+    chain = charging(keys := [])
+    await result_of(ask)
+    assert keys[1][:2] == keys[3][:2] and keys[2][1] != keys[1][1]
+    caplog.clear()

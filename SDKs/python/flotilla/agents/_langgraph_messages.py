@@ -106,7 +106,8 @@ class Conversations:
     def __init__(self, given: dict[str, Any]) -> None:
         self._lists = [(each, [*each]) for state in given.values() for each in conversations(state).values()]
         self._texts = {id(each): text_of(each) for _, messages in self._lists for each in messages}
-        self._places = _places_in(_groups(given))
+        self._places = _places_in(groups := _groups(given))
+        self._contents = {each.id: each.content for group in groups.values() for each in group}
 
     def are_moved(self) -> bool:
         """Whether a list has lost a message, or has one in another place."""
@@ -134,9 +135,13 @@ class Conversations:
     def named_ids(self, result: object) -> dict[str, Any]:
         """Returns the places of the messages whose IDs a result has outside messages, as in a list of sent ones."""
         with contextlib.suppress(RecursionError):
-            text = repr(replaced(result, _is_message, lambda _: "", BaseMessage)) if self._places else ""
+            text = (
+                repr(replaced(result, _is_message, lambda each: each.additional_kwargs, BaseMessage))
+                if self._places
+                else ""
+            )
             named = map(bytes.decode, _GENERATED_ID.findall(text.encode(errors="replace")))
-            return {id: self._places[id] for id in named if id in self._places}
+            return {id: [*self._places[id], digest(self._contents[id])] for id in named if id in self._places}
         return {}
 
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:
@@ -227,10 +232,13 @@ def _changed_ids(
 ) -> Iterator[tuple[str, str]]:
     """Yields each recorded ID that no message has, with the ID of the message in its place."""
     places = _places_in(groups)
-    for id, (name, index, size) in recorded.items():
+    for id, (name, index, size, *content) in recorded.items():
         if id in places:
             continue
-        if len(group := groups.get(name, [])) == size and (present := group[index].id) and present not in taken:
+        group = groups.get(name, [])
+        # Another text with another ID may be a new message, which nothing has handled yet.
+        is_same = len(group) == size and all(each == digest(group[index].content) for each in content)
+        if is_same and (present := group[index].id) and present not in taken:
             yield id, present
         else:
             _doubt_message(caller)

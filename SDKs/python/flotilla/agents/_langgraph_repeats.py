@@ -44,7 +44,7 @@ def direct_call_of(identity: object, node: Any, context: object) -> DirectCall:
     """Takes the config of the node that makes a call, or None."""
     run = node and run_of(node)
     attempts = (None, getattr(run, "node_attempt", 1)), *attempts_of_chains()
-    return DirectCall((identity, getattr(run, "task_id", None), id(context)), attempts)
+    return DirectCall((identity, id(context)), getattr(run, "task_id", None), attempts)
 
 
 def failed_tasks() -> set[str]:

@@ -4,36 +4,32 @@ import asyncio
 import builtins
 import contextlib
 import functools
-import inspect
 import sys
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from typing import Any
 
+from langchain_core.runnables.config import var_child_runnable_config
 from langgraph._internal._retry import default_retry_on
 from langgraph._internal._runnable import KWARGS_CONFIG_KEYS
 
 from .._execution import Execution
 from .._steps import Step
 from ..errors import RunCancelled, StepFailed, WrongState
-from ._agent_runs import UNRECORDED, attempts_of_chains, noting
+from ._agent_runs import UNRECORDED, noting
 from ._calls import is_own_step
 from ._decisions import OpenCall, starting_call
-from ._langgraph_configs import settings_of
 from ._langgraph_messages import with_present_ids
 from ._langgraph_nodes import enclosing_call
 from ._langgraph_repeats import RUNTIME, check_start, direct_call_of, run_of, running_node
 from ._langgraph_step_nodes import as_plain_result, is_node
-from ._members import encoded_members, public_members
+from ._langgraph_step_subjects import named_values, owner_of
 from ._repeated_keys import Repeats, note_cleanup
 from ._replay import digest, local
 from ._sources import package_of
 from ._step_arguments import Arguments
-from ._subjects import subject_of
 
 StepStart = Callable[[], Coroutine[Any, Any, Any]]
-#: The functions that give a step the context or the config of its graph.
-_READERS = frozenset({"get_runtime", "get_config", "ensure_config"})
 #: These arguments of a node differ between its attempts.
 _INJECTED = frozenset(name for name, *_ in KWARGS_CONFIG_KEYS)
 _repeats: ContextVar[Repeats | None] = ContextVar("flotilla.step_repeats", default=None)
@@ -68,38 +64,29 @@ def _is_predicate(retry_on: object) -> bool:
 
 def guard_step(step: Step[..., Any], execution: Execution, args: Any, kwargs: Any) -> Coroutine[Any, Any, Any]:
     """Encloses each step of a workflow."""
-    if ((config := running_node.get()) is None and not attempts_of_chains()) or is_own_step(step):
+    config = running_node.get()
+    if (innermost := var_child_runnable_config.get() or config) is None or is_own_step(step):
         return step._record(execution, args, kwargs)
-    if config is not None:
-        step = _with_subject(step, config)
-    start: StepStart = functools.partial(step._record, execution, args, kwargs)
+    context = getattr(config and config["configurable"].get(RUNTIME), "context", None)
+    own, owner = step, owner_of(context, innermost)
+    if subject := [*owner.items(), *named_values(step.function, context, innermost).items()]:
+        own = step._copy()
+        own._describer = step._describer.at(digest(sorted(subject, key=repr)))
+    start: StepStart = functools.partial(own._record, execution, args, kwargs)
     if (handled := sys.exception()) is not None:
         note_cleanup(handled)
     # The table of a SQL step knows whether it has committed.
     if not step._is_transactional:
-        start = functools.partial(_keeping_key, step, args, kwargs, config, start)
+        start = functools.partial(_keeping_key, step, args, kwargs, owner, start)
     return _at_most_once(step, config, start) if step._at_most_once and config else start()
 
 
-def _with_subject(step: Step[..., Any], config: Any) -> Step[..., Any]:
-    """Adds to a step's fingerprint what it may read from its graph. Its arguments may be equal for all customers."""
-    context, settings = getattr(config["configurable"].get(RUNTIME), "context", None), settings_of(config)
-    subject: object = subject_of(context, settings)
-    # Other values may be settings, whose change need not pause a strict run.
-    if not _READERS.isdisjoint(getattr(getattr(inspect.unwrap(step.function), "__code__", None), "co_names", ())):
-        subject = [subject, encoded_members(public_members(context) or {"": context}), settings]
-    if subject:
-        step = step._copy()
-        step._describer = step._describer.at(digest(subject))
-    return step
-
-
-async def _keeping_key(step: Step[..., Any], args: Any, kwargs: Any, config: Any, start: StepStart) -> Any:
+async def _keeping_key(step: Step[..., Any], args: Any, kwargs: Any, owner: object, start: StepStart) -> Any:
     """Gives a step that a retry of its node, its chain or its inline tool repeats the key of its failed call."""
     named = [item for name, item in kwargs.items() if not (is_node(step) and name in _INJECTED)]
-    owner = getattr(step.function, "__self__", None)
-    arguments = Arguments([owner, *step._describer.bound_values(), *args, *named])
-    direct = direct_call_of(arguments, config, None)
+    instance = getattr(step.function, "__self__", None)
+    arguments = Arguments([owner, instance, *step._describer.bound_values(), *args, *named])
+    direct = direct_call_of(arguments, running_node.get(), None)
     if isinstance(tool := starting_call.get(), OpenCall) and tool.decisions[-1:] == ["inline"]:
         direct = direct._replace(attempts=(direct.attempts[0], (tool, len(tool.decisions)), *direct.attempts[1:]))
     description = "" if is_node(step) else digest([step._options, step._describer.describe(args, kwargs)])

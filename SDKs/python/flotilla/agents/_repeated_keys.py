@@ -24,6 +24,8 @@ class DirectCall(NamedTuple):
     """A call that no model has made. An equal one repeats it only in a later attempt of a node or a chain."""
 
     identity: object
+    #: That of its node, or None.
+    task: object
     attempts: _Attempts
 
 
@@ -40,6 +42,8 @@ class _Failure:
     #: Its error has this too. A reference would keep that error's frames alive.
     number: int
     scope: Scope | None
+    #: Whether another call of the same attempt has started after it.
+    is_followed: bool = False
 
     def may_be_undone(self) -> bool:
         """A receiver would drop the repeat of a call that cleanup has undone."""
@@ -56,6 +60,10 @@ class _Failure:
 
 def _recent_failures() -> list[_Failure]:
     return local("recent failures", list)
+
+
+def _unfollowed() -> dict[object, list[_Failure]]:
+    return local("latest failures", dict)
 
 
 def _cleaned_up() -> set[int]:
@@ -93,7 +101,11 @@ class Repeats:
 
     def __init__(self, kind: str, name: str, arguments: str, agent: object, direct: DirectCall | None) -> None:
         self._kind, self._name, self._attempts = kind, name, direct.attempts if direct else ()
-        self._call = (agent, direct.identity) if direct else starting_call.get()
+        self._call = (agent, direct.identity, direct.task) if direct else starting_call.get()
+        #: Stands for the present attempt of the call's node or chain.
+        self._run = (direct.task, self._attempts) if direct else None
+        for each in _unfollowed().pop(self._run, ()) if direct else ():
+            each.is_followed = True
         #: Those with equal arguments that nothing has repeated.
         self._failures = local("failed calls", dict[object, list[_Failure]])
         self._group = kind, name, arguments
@@ -126,14 +138,20 @@ class Repeats:
         def check_and_warn() -> None:
             if check is not None:
                 check()
-            warn(
-                f"{self._kind} '{self._name}' has failed, and an equal call runs with another idempotency key; "
-                f"if that is a retry, give the {self._kind} a retry of its own, or pass it a key"
-            )
+            warn(f"{self._kind} '{self._name}' has failed, and {doubt}")
 
         if self._key:
             attempt.key = attempt.key.partition(b"/")[0] + b"/" + self._key.encode()
-        elif self._may_repeat:
+            doubt = (
+                "its retry keeps its idempotency key, although another call has followed; "
+                "if that has undone its effect, make that call in an except block or a saga"
+            )
+        else:
+            doubt = (
+                "an equal call runs with another idempotency key; "
+                f"if that is a retry, give the {self._kind} a retry of its own, or pass it a key"
+            )
+        if (self._repeated and self._repeated.is_followed) if self._key else self._may_repeat:
             attempt.check_key = check_and_warn
         self._seen_key = own_part()
 
@@ -156,4 +174,6 @@ class Repeats:
                 vars(problem).setdefault(_NUMBERS, []).append(failure.number)
                 self._failures.setdefault(self._group, []).append(failure)
                 _recent_failures().append(failure)
+                if self._kind == "step":
+                    _unfollowed().setdefault(self._run, []).append(failure)
             raise

@@ -2,7 +2,7 @@
 
 import itertools
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from uuid import UUID
 
 from .._decoding import parse
@@ -72,7 +72,7 @@ def _ids_in(members: dict[str, bytes]) -> dict[str, object]:
     return dict(each for name, data in named for each in _ids(name, parse(data), 1))
 
 
-def subject_of(context: object, settings: dict[str, bytes] | None = None) -> dict[str, str]:
+def subject_of(context: object, settings: dict[str, bytes] | None = None, digits: int = HINT_DIGITS) -> dict[str, str]:
     """Returns the short digests of the IDs in a context and in encoded settings, by their paths."""
     encoded = encoded_members(members := public_members(context))
     shared = encoded_members({name: scalars_of(item)[0] for name, item in members.items() if name not in encoded})
@@ -82,7 +82,7 @@ def subject_of(context: object, settings: dict[str, bytes] | None = None) -> dic
     if isinstance(context, str | int | UUID):
         ids |= _ids("", context if isinstance(context, int) else str(context), 0)
     paths = sorted(ids, key=lambda each: not _OWNER.search(each))
-    return {path: digest(ids[path])[:HINT_DIGITS] for path in paths[:HINTS_MAX]}
+    return {path: digest(ids[path])[:digits] for path in paths[:HINTS_MAX]}
 
 
 def warn_of_context(asker: str) -> None:
@@ -93,11 +93,15 @@ def warn_of_context(asker: str) -> None:
     )
 
 
+def decisive(paths: Collection[str]) -> list[str]:
+    """Returns those of the owners if one names a person, and otherwise all."""
+    return [*filter(_OWNER.search, paths)] if any(map(_PERSON.search, paths)) else [*paths]
+
+
 def check_subject(asker: str, own: dict[str, str], recorded: dict[str, str]) -> None:
     """Pauses the run if a customer's ID has changed, or another ID in a context that names no person."""
     common = [path for path in recorded if path in own]
-    decisive = [*filter(_OWNER.search, common)] if any(map(_PERSON.search, common)) else common
-    if changed := [path for path in decisive if own[path] != recorded[path]]:
+    if changed := [path for path in decisive(common) if own[path] != recorded[path]]:
         where = changed[0] and f" in {changed[0]!r}"
         required("an agent").doubt(
             f"a request of '{asker}' has taken the answer to one with another context{where}; "

@@ -1,0 +1,51 @@
+"""Finds what a step may read from its graph or its chain. Its arguments may be equal for all customers."""
+
+import functools
+import inspect
+import re
+import types
+from typing import Any
+
+from .._decoding import parse
+from ._langgraph_configs import settings_of
+from ._members import encoded_members, public_members
+from ._subjects import SECRET, decisive, subject_of
+
+_READERS = frozenset({"get_runtime", "get_config", "ensure_config"})
+#: Begin the keys of the metadata that LangChain and LangGraph add.
+_FRAMEWORK = ("langgraph_", "ls_", "lc_", "checkpoint_")
+#: Matches the IDs that a failover changes.
+_MACHINE = re.compile(r"(^|[._])(host|worker|pod|instance|node|process)")
+#: A fingerprint is salted if the history is encrypted, so it can hold whole digests.
+_DIGITS = 16
+
+
+@functools.lru_cache(maxsize=1024)
+def _words(code: types.CodeType) -> frozenset[str]:
+    """Returns the names and the texts in a function's source."""
+    inner = [_words(each) for each in code.co_consts if isinstance(each, types.CodeType)]
+    return frozenset(code.co_names).union([each for each in code.co_consts if isinstance(each, str)], *inner)
+
+
+def _settings(config: Any) -> dict[str, bytes]:
+    metadata = {k: v for k, v in (config.get("metadata") or {}).items() if not str(k).startswith(_FRAMEWORK)}
+    return encoded_members(metadata) | (settings_of(config) if config.get("configurable") else {})
+
+
+def owner_of(context: object, config: Any) -> dict[str, str]:
+    """Returns the digests of the IDs that may name a customer."""
+    ids = subject_of(context, _settings(config), _DIGITS)
+    return {path: ids[path] for path in decisive(ids) if not _MACHINE.search(path)}
+
+
+def named_values(function: Any, context: object, config: Any) -> dict[str, object]:
+    """Returns the texts and numbers that a function's own source reads. Larger values may be caches."""
+    while isinstance(function := inspect.unwrap(function), functools.partial):
+        function = function.func
+    if _READERS.isdisjoint(words := _words(code) if (code := getattr(function, "__code__", None)) else frozenset()):
+        return {}
+    members = {name: item for name, item in public_members(context).items() if name in words}
+    values = {
+        name: parse(data) for name, data in (_settings(config) | encoded_members(members)).items() if name in words
+    }
+    return {name: item for name, item in values.items() if isinstance(item, str | int) and not SECRET.search(name)}
