@@ -172,6 +172,8 @@ def graph_of(step_named):
         ("redeem", "redeem_coupon"),
         ("redeem ship", "audit redeem:redeem_coupon ship"),
         ("/billing redeem", "/payment redeem_coupon"),
+        ("check redeem", "check /payment redeem_coupon"),
+        ("check /payment redeem", "check redeem_coupon"),
     ],
 )
 async def test_a_run_pauses_before_it_repeats_a_renamed_step(before, after, ledger, graph_of):
@@ -451,4 +453,42 @@ async def test_a_deploy_may_add_a_step_to_branches_without_others(ledger, step_n
     async with deployment(build, lambda state: None, step_named("mail")) as run:
         await run.result(timeout=30)
     assert ledger == ["load", "mail", "mail"]
+    caplog.clear()
+
+
+async def test_a_run_pauses_if_the_only_step_of_a_graph_is_renamed_with_that_graph(ledger, graph_of):
+    async def body(settings, wait):
+        await graph_of(settings["name"]).compile(name=settings["name"]).ainvoke({})
+        await wait()
+        return []
+
+    async with deployed({"name": "charge"}, {"name": "pay"}, body) as run:
+        assert "name='charge'" in await reason_for_pause(run)
+    assert ledger == ["charge"]
+
+
+@pytest.mark.parametrize("place", ["step", "nested", "tool"])
+async def test_a_run_pauses_if_a_model_in_a_result_has_a_renamed_field(place, caplog):
+    def build(field):
+        def model(name, **fields):
+            globals()[name] = pydantic.create_model(name, __module__=__name__, **fields)
+            return globals()[name]
+
+        invoice = model("Invoice", **{field: (int, 0)})(**{field: 900})
+        update = {
+            "bill": model("Order", invoice=(type(invoice), ...))(invoice=invoice) if place == "nested" else invoice
+        }
+
+        @tool
+        async def bill(runtime: ToolRuntime) -> Command:
+            """Bills."""
+            return Command(update=update | {"messages": [ToolMessage("done", tool_call_id=runtime.tool_call_id)]})
+
+        call = {"role": "assistant", "content": "", "tool_calls": [{"name": "bill", "args": {}, "id": "call"}]}
+        node = ToolNode([bill]) if place == "tool" else flotilla.step(lambda state: update, name="bill")
+        schema = TypedDict("State", MessagesState.__annotations__ | {"bill": object})
+        return sequence(schema, lambda state: {"messages": [call]}, node)
+
+    async with deployment(build, "total", "amount") as run:
+        assert "total" in await reason_for_pause(run)
     caplog.clear()

@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Any
 
 import ormsgpack
-from langchain_core.messages import ToolMessage, message_to_dict, messages_from_dict
+from langchain_core.messages import BaseMessage, ToolMessage, message_to_dict, messages_from_dict
 from langgraph.checkpoint.serde import _msgpack
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer, _create_msgpack_ext_hook
 from langgraph.types import Command
@@ -22,6 +22,7 @@ from ._aliases import first_difference
 from ._calls import refuse
 from ._langgraph_losses import losses_of, repaired
 from ._langgraph_messages import replaced
+from ._lost_members import check_result
 from ._set_fields import lost_set_fields, with_set_fields
 
 
@@ -104,35 +105,46 @@ def _serialized(result: object) -> dict[str, Any]:
     return recorded | misfits | lost_set_fields(result, back)
 
 
-def _misfits(data: bytes) -> Iterator[str]:
-    """Yields the classes that are missing or reject their data. LangGraph returns raw or unvalidated data for them."""
+def _misfits(data: bytes, step: str = "") -> Iterator[str]:
+    """Yields the classes that are missing or reject their data. LangGraph returns raw or unvalidated data for them.
+
+    A model ignores the data of a renamed field, so the engine compares those in the record of a `step`.
+    """
     objects: list[tuple[int, bytes]] = []
     ormsgpack.unpackb(data, ext_hook=lambda *each: objects.append(each), option=ormsgpack.OPT_NON_STR_KEYS)
     for code, inner in objects:
-        yield from _misfits(inner)
+        yield from _misfits(inner, step)
         value, described = _SERIALIZER._unpack_ext_hook(code, inner), _SERIALIZER.loads_typed(("msgpack", inner))
         try:
             if isinstance(value, BaseModel):
                 type(value)(**described[2])
         except Exception:
             value = {}
+        if step and isinstance(value, BaseModel) and not isinstance(value, BaseMessage):
+            _compare(step, described[2], value)
         if type(value) in (dict, list, str, int, float):
             yield f"{described[0]}.{described[1]}"
 
 
-def load(recorded: dict[str, Any]) -> Any:
-    """Undoes `dump`."""
+def _compare(step: str, recorded: object, model: BaseModel) -> None:
+    with contextlib.suppress(ValueError, TypeError):
+        sides = recorded, model.model_dump(warnings=False)
+        check_result(step, *(to_jsonable_python(each, bytes_mode="base64", fallback=class_name) for each in sides))
+
+
+def load(recorded: dict[str, Any], step: str = "") -> Any:
+    """Undoes `dump`. With the name of the recorded `step`, the rules for a changed result apply."""
     if "format" not in recorded:
         bare = messages_from_dict([recorded])[0]
     else:
-        data = base64.b64decode(recorded["data"])
+        data, subject = base64.b64decode(recorded["data"]), f"step '{step}'" if step else "a tool"
         if recorded["format"] == "msgpack" and in_workflow():
-            for name in sorted({*_misfits(data)}.difference(recorded.get("misfits", ()))):
-                refuse(f"the recorded result of a tool has a {name}, which this code lacks or rejects")
+            for name in sorted({*_misfits(data, step)}.difference(recorded.get("misfits", ()))):
+                refuse(f"the recorded result of {subject} has a {name}, which this code lacks or rejects")
         try:
             bare = repaired(_SERIALIZER.loads_typed((recorded["format"], data)), recorded.get("losses", {}))
         except (TypeError, ValueError) as error:
-            refuse(f"the recorded result of a tool does not fit this code: {error}")
+            refuse(f"the recorded result of {subject} does not fit this code: {error}")
         bare = with_set_fields(bare, recorded)
         for each in bare if isinstance(bare, list) else [bare]:
             if isinstance(each, Command) and each.graph == Command.PARENT:
@@ -140,5 +152,5 @@ def load(recorded: dict[str, Any]) -> Any:
                 object.__setattr__(each, "graph", Command.PARENT)
     if "artifacts" not in recorded:
         return bare
-    artifacts = (each and load(each) for each in recorded["artifacts"])
+    artifacts = (each and load(each, step) for each in recorded["artifacts"])
     return _with_messages(bare, lambda message: message.model_copy(update={"artifact": next(artifacts)}))

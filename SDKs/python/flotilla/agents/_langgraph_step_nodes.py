@@ -242,7 +242,7 @@ class _NodeCall:
         name = f"step '{self._step.name}'"
         recorded = with_named_ids(name, recorded, self._state.bases)
         check_names(f"the recorded result of {name}", recorded.get("names", ()), self._channels)
-        commands = _as_commands(recorded["update"] if "update" in recorded else load(recorded))
+        commands = _as_commands(recorded["update"] if "update" in recorded else load(recorded, self._step.name))
         if places := recorded.get("places"):
             commands = with_messages(name, commands, places, self._state.bases)
         if edits := recorded.get("edits"):

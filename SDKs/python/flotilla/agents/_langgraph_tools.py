@@ -263,7 +263,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 check_names(f"the recorded result of tool '{call.name}'", names, channels())
             if "ids" in outcome:
                 outcome = with_named_ids(f"tool '{call.name}'", outcome, state.take().bases)
-            loaded = load(deepcopy(outcome))
+            loaded = load(deepcopy(outcome), f"tool:{call.name}")
             if places := outcome.get("places"):
                 loaded = with_messages(f"tool '{call.name}'", loaded, places, state.take().bases)
             if edits := outcome.get("edits"):

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from langgraph._internal._runnable import RunnableCallable
-from langgraph.pregel import _write
+from langgraph.pregel import Pregel, _write
 from langgraph.types import Command, Send
 
 from .._execution import in_workflow, required
@@ -34,6 +34,16 @@ def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
     return function if isinstance(function, functools.partial) else functools.partial(function)
 
 
+def _steps_of(graph: Any) -> Iterator[str]:
+    """Also yields those of its subgraphs, because a deploy may move a step as it renames it."""
+    for each in [*(node.bound for node in graph.nodes.values()), *(router.path for router in routers_of(graph))]:
+        if isinstance(each, RunnableCallable) and isinstance(step := bound_function(each).func, Step):
+            yield step.name
+    for node in graph.nodes.values():
+        for subgraph in node.subgraphs:
+            yield from _steps_of(subgraph) if isinstance(subgraph, Pregel) else ()
+
+
 @dataclasses.dataclass
 class _Shape:
     """The names in one version of a graph."""
@@ -45,18 +55,16 @@ class _Shape:
 
     @classmethod
     def of(cls, graph: Any) -> "_Shape":
-        calls = [*(each.bound for each in graph.nodes.values()), *(each.path for each in routers_of(graph))]
-        functions = [bound_function(each).func for each in calls if isinstance(each, RunnableCallable)]
         return cls(
             graph.get_name(),
             sorted(each for each in graph.nodes if not each.startswith("__")),
             sorted(getattr(getattr(graph, "builder", None), "channels", ())),
-            sorted({each.name for each in functions if isinstance(each, Step)}),
+            sorted({*_steps_of(graph)}),
         )
 
     def resembles(self, other: "_Shape") -> bool:
         """Graphs have no IDs, and a deploy may put another one at the same position."""
-        return not set(self.nodes).isdisjoint(other.nodes) or (self.name, self.keys) == (other.name, other.keys)
+        return not set(self.nodes).isdisjoint(other.nodes) or self.keys == other.keys
 
     def key_of(self, step: str | None) -> str:
         """Its record is true if this version has called the step, or names the first step that may have replaced it.
@@ -96,6 +104,9 @@ class _Version:
         formers = await decisions().fixed(f"former graphs:{digest(self._shape)}", formers, 0)
         self._formers = [_Shape(**each) for each in formers]
         self.lost_keys = {key for each in self._formers for key in each.keys}.difference(self._shape.keys)
+
+    def has_step(self, name: str) -> bool:
+        return name in self._shape.steps
 
     async def check_step(self, name: str, is_in_branch: bool) -> None:
         fixed = decisions().fixed
@@ -143,8 +154,9 @@ async def note_graph() -> None:
 
 async def check_step(name: str, *, is_in_branch: bool) -> None:
     """Precedes each call of a step as a node or a router."""
-    if (version := _running()) is not None:
-        await version.check_step(name, is_in_branch)
+    for graph in (graphs := running_graphs.get()):
+        if (version := _versions().get(graph)) is not None and version.has_step(name):
+            await version.check_step(name, is_in_branch and graph is graphs[-1])
 
 
 def _keys_in(value: object) -> Iterator[object]:
