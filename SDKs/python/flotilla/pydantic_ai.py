@@ -53,8 +53,9 @@ from .agents._endings import endings
 from .agents._members import unchangeable
 from .agents._outputs import with_defaults
 from .agents._pydantic_backend import Backend, Denied, call_of, identity_of
+from .agents._pydantic_history import History
 from .agents._pydantic_outputs import Processing, output_functions, processing
-from .agents._pydantic_steps import detached, is_cut, step_checks, tool_usage, unchangeable_messages
+from .agents._pydantic_steps import detached, is_cut, step_checks, tool_usage
 from .agents._pydantic_toolsets import function_of
 from .agents._retries import check_finish, for_model, unfinished
 from .errors import InvalidInput, Rejected, RunCancelled, TimedOut, Unencodable
@@ -245,8 +246,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             metadata, check = unchangeable(ctx.metadata, "ctx.metadata", "keep that in deps, or use an inline tool")
             checks.append(check)
             if (usage := tool_usage.get()) is not None:
-                history, check = unchangeable_messages(ctx.messages)
-                checks.append(check)
+                checks.append((history := History(ctx.messages)).check)
                 ctx = dataclasses.replace(ctx, metadata=metadata, usage=usage, deps=own_context.get(), messages=history)
             else:
                 deps, check = unchangeable(ctx.deps, "ctx.deps", "change it in a tool, a hook or the handler of run")

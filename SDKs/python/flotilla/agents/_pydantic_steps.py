@@ -1,6 +1,5 @@
 """The surroundings of pydantic-ai's code in a step."""
 
-import contextlib
 import copy
 import dataclasses
 import functools
@@ -13,13 +12,11 @@ from anyio.to_thread import run_sync
 from pydantic import ValidationError
 from pydantic_ai import ApprovalRequired, CallDeferred, RunContext, ToolFailed, _enqueue, _utils
 from pydantic_ai import durable_exec as durable
-from pydantic_ai.messages import ModelMessage, ModelResponse
+from pydantic_ai.messages import ModelResponse
 from pydantic_ai.usage import RunUsage, UsageLimits
 
 from .._encoding import warn
 from .._nested_keys import nested_call
-from ..errors import WrongState
-from ._aliases import copied, first_difference
 from ._calls import Body
 from ._left_threads import watched
 from ._tool_threads import has_slot
@@ -43,24 +40,6 @@ async def detached(body: Body) -> Any:
     for check in checks:
         check()
     return result
-
-
-def unchangeable_messages(history: list[ModelMessage]) -> tuple[list[ModelMessage], Callable[[], None]]:
-    """In a tool's step: returns a copy of the run's messages, and a function that refuses its changes."""
-    before, own = copied(history, {}), copied(history, {})
-
-    def check() -> None:
-        # Comparing is faster, but fails for an array and for a class without equality.
-        with contextlib.suppress(ValueError):
-            if own == before:
-                return
-        if first_difference(before, own, "messages"):
-            raise WrongState(
-                "a tool or an output function has changed ctx.messages, which a replay would lack; "
-                "use a history processor, or give it inline=True"
-            )
-
-    return own, check
 
 
 @dataclasses.dataclass
