@@ -627,3 +627,16 @@ async def test_a_text_that_a_tool_turns_into_an_enum_comes_back_as_one(kind: Any
 
     ask = asker("openai-agents", act, 1)
     assert await result_of(shop) is True
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_tools_take_turns_at_a_namespace_that_is_still_empty(name: str) -> None:
+    async def act(context: Any, number: int) -> None:
+        context.count = getattr(context, "count", 0) + 1
+
+    async def shop(_: str) -> int:
+        await ask(context := types.SimpleNamespace())
+        return context.count
+
+    ask = asker(name, act, 2)
+    assert await result_of(shop) == 2

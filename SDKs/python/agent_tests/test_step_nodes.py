@@ -204,15 +204,24 @@ async def test_a_new_message_has_the_present_id_of_the_one_that_it_answers():
         assert await run.result(timeout=30) == [True]
 
 
-async def test_a_run_pauses_if_an_update_names_a_message_that_a_deploy_has_replaced():
+def with_edited_message(kind):
     async def body(settings, wait):
-        await graph.ainvoke({"messages": [settings["terms"]]})
+        state = await graph.ainvoke({"messages": [settings["first"]]})
         await wait()
-        return []
+        return [state["sent"] == state["messages"][0].id]
 
     graph = sequence(Outbox, flotilla.step(lambda state: {"sent": state["messages"][0].id}, name="send")).compile()
-    async with deployed({"terms": SystemMessage("old")}, {"terms": SystemMessage("new")}, body) as run:
+    return deployed({"first": kind("old")}, {"first": kind("new")}, body)
+
+
+async def test_a_run_pauses_if_an_update_names_a_message_that_a_deploy_has_replaced():
+    async with with_edited_message(AIMessage) as run:
         assert "refers to a message" in await reason_for_pause(run)
+
+
+async def test_a_deploy_may_edit_a_system_prompt_that_an_update_names():
+    async with with_edited_message(SystemMessage) as run:
+        assert await run.result(timeout=30) == [True]
 
 
 async def test_equal_results_for_other_messages_keep_their_ids():

@@ -107,7 +107,8 @@ class Conversations:
         self._lists = [(each, [*each]) for state in given.values() for each in conversations(state).values()]
         self._texts = {id(each): text_of(each) for _, messages in self._lists for each in messages}
         self._places = _places_in(groups := _groups(given))
-        self._contents = {each.id: each.content for group in groups.values() for each in group}
+        #: A deploy may edit a system prompt, so its text does not count.
+        self._contents = {each.id: each.content for group in groups.values() for each in group if each.type != "system"}
 
     def are_moved(self) -> bool:
         """Whether a list has lost a message, or has one in another place."""
@@ -141,7 +142,8 @@ class Conversations:
                 else ""
             )
             named = map(bytes.decode, _GENERATED_ID.findall(text.encode(errors="replace")))
-            return {id: [*self._places[id], digest(self._contents[id])] for id in named if id in self._places}
+            found = {id: self._places[id] for id in named if id in self._places}
+            return found | {id: [*found[id], digest(self._contents[id])] for id in found if id in self._contents}
         return {}
 
     def with_references(self, result: object) -> tuple[Any, dict[str, Any]]:

@@ -359,7 +359,7 @@ def _can_change(context: object) -> bool:
     members = public_members(context)
     recorded = {name: members[name] for name in encoded_members(members)}
     has_defaults = parts_of(context) is None and is_of_application(type(context))
-    is_open = is_mutable(context) and (recorded or isinstance(context, dict) or has_defaults)
+    is_open = is_mutable(context) and (recorded or isinstance(context, dict | types.SimpleNamespace) or has_defaults)
     return bool(is_open) or not all(map(_is_immutable, recorded.values()))
 
 
