@@ -29,6 +29,7 @@ from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_graphs, 
 from ._langgraph_results import dump, load
 from ._langgraph_sends import Branches
 from ._langgraph_states import GivenState, SharingUpdate, StateCopies, commands_in, has_members
+from ._langgraph_step_inputs import reachable_members, with_members
 from ._langgraph_versions import bound_function, check_step, routers_of
 from ._links import links_in, with_links
 from ._outlines import exact_data
@@ -107,7 +108,7 @@ class _NodeCall:
     """One call of a step by its graph."""
 
     def __init__(self, step: Step[..., Any], node: RunnableCallable, given: dict[str, Any], injected: set[str]) -> None:
-        self._step, self._state, self._injected = step, GivenState(given).take(), injected
+        self._step, self._injected = step, injected
         routers = (each for graph in running_graphs.get()[-1:] for each in routers_of(graph))
         self._router = next((each for each in routers if each.path is node), None)
         #: Several nodes may share a function, and differ in its object.
@@ -121,6 +122,15 @@ class _NodeCall:
         self._is_sent = not (self._is_task or self._router) and self._branches.has_object_of_state()
         self._is_disposable = not self._is_sent and _is_disposable(node, next(iter(given.values()), None))
         self._marks = self._branches.marks()
+        #: The whole inputs, by the keys under which `_state` has only some of their members.
+        self._wholes: dict[str, Any] = {}
+        for key, input in [*given.items()][:1] if self._is_disposable else ():
+            members = (
+                reachable_members(step.function, int(key), input) if key.isdigit() and has_members(input) else None
+            )
+            if members is not None:
+                self._wholes[key], given = input, given | {key: members}
+        self._state = GivenState(given).take()
 
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
         if not self._is_task:
@@ -198,6 +208,7 @@ class _NodeCall:
             name: copy.copy(each) if self._is_disposable and has_members(each) else each
             for name, each in copies.copies.items()
         } | {name: each for name, each in injected.items() if name in self._injected}
+        own |= {key: with_members(each, own[key]) for key, each in self._wholes.items()}
         with self._carrying_errors():
             result = self._step.function(
                 *(own.get(str(place), each) for place, each in enumerate(args)),

@@ -21,6 +21,7 @@ from ._calls import is_own_step
 from ._decisions import OpenCall, starting_call
 from ._langgraph_messages import with_present_ids
 from ._langgraph_nodes import enclosing_call
+from ._langgraph_partial_states import refusing_partial_states
 from ._langgraph_repeats import RUNTIME, check_start, direct_call_of, run_of, running_node
 from ._langgraph_step_nodes import as_plain_result, is_node
 from ._langgraph_step_subjects import named_values, owner_of
@@ -68,9 +69,9 @@ def guard_step(step: Step[..., Any], execution: Execution, args: Any, kwargs: An
     if (innermost := var_child_runnable_config.get() or config) is None or is_own_step(step):
         return step._record(execution, args, kwargs)
     context = getattr(config and config["configurable"].get(RUNTIME), "context", None)
-    own, owner = step, owner_of(context, innermost)
+    own, owner = step if step._is_transactional else refusing_partial_states(step), owner_of(context, innermost)
     if subject := [*owner.items(), *named_values(step.function, context, innermost).items()]:
-        own = step._copy()
+        own = own._copy()
         own._describer = step._describer.at(digest(sorted(subject, key=repr)))
     start: StepStart = functools.partial(own._record, execution, args, kwargs)
     if (handled := sys.exception()) is not None:
