@@ -28,7 +28,7 @@ def unpacked(history):
 @pytest.mark.parametrize(
     "take",
     [
-        *(list, tuple, reversed, copy.copy, unpacked),
+        *(ModelMessagesTypeAdapter.validate_python, list, tuple, reversed, copy.copy, unpacked),
         lambda history: history,
         lambda history: history[:],
         lambda history: [*history],
@@ -62,16 +62,18 @@ def test_the_messages_can_be_serialized():
     history.check()
 
 
-async def test_only_a_tool_that_reads_the_messages_copies_them(monkeypatch):
+async def test_only_a_tool_that_reads_the_messages_gets_its_own_copies(monkeypatch):
     async def count(ctx: RunContext[None]) -> int:
         return len(ctx.messages)
 
     async def read(ctx: RunContext[None]) -> str:
         return ctx.messages[0].parts[0].content
 
+    async def copies_for(script):
+        copies.clear()
+        await result_of(output(shop(tools=[count, read])), script)
+        return len(copies)
+
     copies, copied = [], _pydantic_history.copied
     monkeypatch.setattr(_pydantic_history, "copied", lambda *args: copies.append(args) or copied(*args))
-    await result_of(output(shop(tools=[count, read])), "count count count")
-    assert copies == []
-    await result_of(output(shop(tools=[count, read])), "read")
-    assert copies
+    assert await copies_for("count") == await copies_for("count count count") < await copies_for("count read")

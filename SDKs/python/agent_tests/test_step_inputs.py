@@ -9,7 +9,7 @@ import pytest
 from langchain_core.runnables import RunnableLambda
 
 import flotilla
-from shops import result_of
+from shops import deployed, result_of
 from test_graph_renames import caller_of
 from test_step_nodes import final_state, sequence
 
@@ -77,13 +77,43 @@ async def test_a_step_gets_copies_only_of_the_members_that_it_may_reach(node):
     assert (Page.copies == 0) == (node in (by_key, by_field))
 
 
-async def test_an_edit_reaches_a_member_that_holds_the_same_object_and_that_the_step_does_not_name():
-    def rewrite(state):
-        state["current"].text = "new"
+async def test_an_edit_of_an_object_that_an_unnamed_member_holds_too_is_refused():
+    def take(state):
+        state["current"].pop().text = "new"
         return {"current": state["current"]}
 
-    builder = sequence(Library, lambda state: {"pages": [page := Page()], "current": page}, flotilla.step(rewrite))
-    assert (await final_state(builder, {}))["pages"] == [{"text": "new"}]
+    builder = sequence(Library, lambda state: {"pages": [page := Page()], "current": [page]}, flotilla.step(take))
+    with pytest.raises(flotilla.RunFailed, match="its result lacks 'pages'"):
+        await final_state(builder, {})
+
+
+async def test_the_later_lines_of_a_lambda_count():
+    # fmt: off
+    step = flotilla.step(
+        lambda state: state["current"]
+        and state["pages"].append("x"),
+        name="add",
+    )
+    # fmt: on
+    with pytest.raises(flotilla.RunFailed, match="its result lacks 'pages'"):
+        await final_state(sequence(Library, step), {"pages": [], "current": 1})
+
+
+async def test_a_recorded_object_stays_that_of_a_member_which_the_step_no_longer_names():
+    def pick(state):
+        return {"current": state["pages"][0]}
+
+    def skip(state):
+        return {}
+
+    async def body(settings, wait):
+        graph = sequence(Library, flotilla.step(settings["node"], name="pick")).compile()
+        state = await graph.ainvoke({"pages": [{"text": "a"}]})
+        await wait()
+        return [state["current"] is state["pages"][0]]
+
+    async with deployed({"node": pick}, {"node": skip}, body) as run:
+        assert await run.result(timeout=30) == [True]
 
 
 class Order(pydantic.BaseModel):
@@ -123,3 +153,23 @@ async def test_it_may_return_the_whole_state():
         "is_dry_run": True,
         "stock": "ok",
     }
+
+
+class Account(pydantic.BaseModel):
+    user_id: int = pydantic.Field(0, alias="userId")
+
+
+def by_id(state) -> dict[str, Account]:
+    return {"ann": Account()}
+
+
+def by_alias(state) -> Account:
+    return {"userId": 3}
+
+
+@pytest.mark.parametrize("function", [by_id, by_alias])
+async def test_a_dict_that_resets_nothing_is_accepted(function):
+    async def node(state):
+        await flotilla.step(function)(1)
+
+    await final_state(sequence(Account, node), {})

@@ -246,7 +246,8 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             metadata, check = unchangeable(ctx.metadata, "ctx.metadata", "keep that in deps, or use an inline tool")
             checks.append(check)
             if (usage := tool_usage.get()) is not None:
-                checks.append((history := History(ctx.messages)).check)
+                sessions = _pydantic_sessions.current_sessions.get()
+                checks.append((history := History(ctx.messages, sessions.snapshots if sessions else None)).check)
                 ctx = dataclasses.replace(ctx, metadata=metadata, usage=usage, deps=own_context.get(), messages=history)
             else:
                 deps, check = unchangeable(ctx.deps, "ctx.deps", "change it in a tool, a hook or the handler of run")

@@ -3,7 +3,6 @@
 import contextlib
 import dataclasses
 import functools
-import typing
 from typing import Any
 
 from pydantic import BaseModel
@@ -13,17 +12,19 @@ from ..errors import WrongState
 from ._langgraph_repeats import running_graphs
 
 
-def _fields_of_state(step: Step[..., Any]) -> set[str]:
-    """Returns those of the running graph's state if the step's annotation names its class."""
+def _fields_of_state(step: Step[..., Any]) -> dict[str, object]:
+    """Returns those of the running graph's state with their aliases, if the step's annotation is its class."""
     builders = [getattr(each, "builder", None) for each in running_graphs.get()[-1:]]
+    schemas = [getattr(each, name, None) for each in builders for name in ("state_schema", "output_schema")]
     # The call itself reports an annotation that has no decoder.
     with contextlib.suppress(TypeError, NameError):
-        for kind in (hint := step._result.codec.hint), *typing.get_args(hint):
-            if isinstance(kind, type) and any(kind in getattr(each, "schemas", ()) for each in builders):
-                if dataclasses.is_dataclass(kind):
-                    return {each.name for each in dataclasses.fields(kind)}
-                return set(kind.model_fields) if issubclass(kind, BaseModel) else set()
-    return set()
+        hint = step._result.codec.hint
+        for kind in (each for each in schemas if isinstance(each, type) and hint in (each, each | None)):
+            if dataclasses.is_dataclass(kind):
+                return dict.fromkeys(each.name for each in dataclasses.fields(kind))
+            if issubclass(kind, BaseModel):
+                return {name: each.validation_alias for name, each in kind.model_fields.items()}
+    return {}
 
 
 def refusing_partial_states(step: Step[..., Any]) -> Step[..., Any]:
@@ -32,7 +33,8 @@ def refusing_partial_states(step: Step[..., Any]) -> Step[..., Any]:
         return step
 
     def checked(result: object) -> object:
-        if isinstance(result, dict) and (lacking := sorted(fields.difference(result))):
+        keys = [*result] if isinstance(result, dict) else [*fields]
+        if lacking := sorted(name for name, alias in fields.items() if name not in keys and alias not in keys):
             raise WrongState(
                 f"step '{step.name}' has returned a dict, and its annotation would reset {lacking} of the graph's "
                 "state; annotate the result as a dict or a TypedDict, or add the step itself as the node"

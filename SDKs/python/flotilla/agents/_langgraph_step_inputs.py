@@ -2,15 +2,17 @@
 
 import ast
 import copy
+import dis
+import functools
 import types
 from typing import Any
 
-from ._aliases import parts_of
+from ._aliases import containers_of, is_mutable, parts_of
 from ._langgraph_messages import is_conversation
 from ._members import assign
 from ._sources import source_of
 
-_REFLECTION = frozenset({"locals", "vars", "eval", "exec", "currentframe", "_getframe"})
+_REFLECTION = frozenset({"locals", "vars", "eval", "exec", "currentframe", "_getframe", "super"})
 
 
 def _member(use: ast.Name, parents: dict[ast.AST, ast.AST], state: object) -> str | None:
@@ -35,14 +37,30 @@ def reachable_members(function: Any, position: int, state: object) -> dict[str, 
     if position >= code.co_argcount or members is None or not _REFLECTION.isdisjoint(code.co_names):
         return None
     parents, parameter = source_of(code).parents, code.co_varnames[position]
-    # The source may be unknown, or have changed since its import.
-    if not any(isinstance(each, ast.arg) and each.arg == parameter for each in parents):
-        return None
     uses = [each for each in parents if isinstance(each, ast.Name) and each.id == parameter]
-    if None in (names := {_member(each, parents, state) for each in uses}):
+    # The source may be unknown, lack the later lines of a lambda, or have changed since its import.
+    if len(uses) != _count_uses(code, parameter) or None in {_member(each, parents, state) for each in uses}:
         return None
+    words = {*code.co_names, *(each for each in code.co_consts if isinstance(each, str))}
     # A result may hold a message of a module that the state has too.
-    return {name: item for name, item in members.items() if name in names or is_conversation(item)}
+    named = {name: item for name, item in members.items() if name in words or is_conversation(item)}
+    return named | _sharing(named, members)
+
+
+@functools.lru_cache(maxsize=1024)
+def _count_uses(code: types.CodeType, name: str) -> int | None:
+    """Counts those of a local variable in the bytecode. None stands for one that a nested function captures."""
+    operands = [each.argval for each in dis.get_instructions(code) if "_FAST" in each.opname]
+    uses = sum(each.count(name) if isinstance(each, tuple) else each == name for each in operands)
+    return None if name in code.co_cellvars else uses
+
+
+def _sharing(named: dict[str, Any], members: dict[str, Any]) -> dict[str, Any]:
+    """Returns the members that hold an object of the named ones, and so would change with it."""
+    if not (ids := {id(each) for each in containers_of(named) if is_mutable(each)}):
+        return {}
+    others = {name: item for name, item in members.items() if name not in named}
+    return {name: item for name, item in others.items() if not ids.isdisjoint(map(id, containers_of({name: item})))}
 
 
 def with_members(state: Any, members: dict[str, Any]) -> Any:

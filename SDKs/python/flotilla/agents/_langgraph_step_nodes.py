@@ -17,7 +17,7 @@ from .._encoding import encode
 from .._execution import Execution, in_workflow, required
 from .._steps import Step
 from ..errors import FlotillaError, StepFailed, Unencodable, WrongState
-from ._aliases import lost_attribute
+from ._aliases import lost_attribute, parts_of
 from ._calls import seeing_originals
 from ._decisions import decisions
 from ._errors import CallFailed, restore, without_inputs
@@ -122,15 +122,16 @@ class _NodeCall:
         self._is_sent = not (self._is_task or self._router) and self._branches.has_object_of_state()
         self._is_disposable = not self._is_sent and _is_disposable(node, next(iter(given.values()), None))
         self._marks = self._branches.marks()
-        #: The whole inputs, by the keys under which `_state` has only some of their members.
-        self._wholes: dict[str, Any] = {}
-        for key, input in [*given.items()][:1] if self._is_disposable else ():
-            members = (
-                reachable_members(step.function, int(key), input) if key.isdigit() and has_members(input) else None
-            )
-            if members is not None:
-                self._wholes[key], given = input, given | {key: members}
-        self._state = GivenState(given).take()
+        self._given, (self._key, self._whole) = given, next(iter(given.items()), ("", None))
+        is_divisible = self._is_disposable and self._key.isdigit() and has_members(self._whole)
+        members = reachable_members(step.function, int(self._key), self._whole) if is_divisible else None
+        self._take(None if members is None else sorted(members))
+
+    def _take(self, names: list[str] | None) -> None:
+        """Copies those members of the input, or all of it."""
+        members = {name: item for name, item in (parts_of(self._whole) or {}).items() if name in (names or ())}
+        self._names = names
+        self._state = GivenState(self._given if names is None else self._given | {self._key: members}).take()
 
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
         if not self._is_task:
@@ -208,7 +209,8 @@ class _NodeCall:
             name: copy.copy(each) if self._is_disposable and has_members(each) else each
             for name, each in copies.copies.items()
         } | {name: each for name, each in injected.items() if name in self._injected}
-        own |= {key: with_members(each, own[key]) for key, each in self._wholes.items()}
+        if self._names is not None:
+            own[self._key] = with_members(self._whole, own[self._key])
         with self._carrying_errors():
             result = self._step.function(
                 *(own.get(str(place), each) for place, each in enumerate(args)),
@@ -247,10 +249,14 @@ class _NodeCall:
         links = links_in(result, copies.copies, has_references)
         branch = [self._marks, self._input] if self._marks else None
         details = {"edits": edits, "places": places, "ids": ids, "links": links, "names": names, "branch": branch}
+        recorded |= {"members": self._names} if edits or links else {}
         return recorded | {key: item for key, item in details.items() if item}
 
     def _restored(self, recorded: dict[str, Any]) -> Any:
         name = f"step '{self._step.name}'"
+        if recorded.get("members", self._names) != self._names:
+            # The paths in the record are those of the members that the former source has named.
+            self._take(recorded["members"])
         recorded = with_named_ids(name, recorded, self._state.bases)
         check_names(f"the recorded result of {name}", recorded.get("names", ()), self._channels)
         commands = _as_commands(recorded["update"] if "update" in recorded else load(recorded, self._step.name))

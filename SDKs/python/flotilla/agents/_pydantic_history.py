@@ -10,27 +10,46 @@ from ..errors import WrongState
 from ._aliases import copied, first_difference
 
 
-class History(list[ModelMessage]):
-    """Holds the run's own messages until code first takes one or changes the list, and copies from then on."""
+def _are_equal(one: list[ModelMessage], other: list[ModelMessage]) -> bool:
+    # Comparing is faster, but fails for an array and for a class without equality.
+    with contextlib.suppress(ValueError):
+        if one == other:
+            return True
+    return first_difference(one, other, "messages") is None
 
-    _before: list[ModelMessage] | None = None
+
+class Snapshots:
+    """The copy of a run's messages that the calls of one turn share, and another to compare it with."""
+
+    def __init__(self) -> None:
+        self._before, self._shared = list[ModelMessage](), list[ModelMessage]()
+
+    def of(self, messages: list[ModelMessage]) -> tuple[list[ModelMessage], list[ModelMessage]]:
+        if not (_are_equal(messages, self._before) and _are_equal(self._shared, self._before)):
+            self._before, self._shared = copied(messages, {}), copied(messages, {})
+        return self._before, self._shared
+
+
+class History(list[ModelMessage]):
+    """Holds the shared copy until code first takes a message or changes the list, and its own from then on.
+
+    pydantic reads a list's items directly, so those are never the run's own.
+    """
+
+    def __init__(self, messages: list[ModelMessage], snapshots: Snapshots | None = None) -> None:
+        self._before, self._shared = (snapshots or Snapshots()).of([*messages])
+        self._is_detached = False
+        super().__init__(self._shared)
 
     def _detach(self) -> None:
-        if self._before is None:
-            given = list.copy(self)
-            list.__setitem__(self, slice(None), copied(given, {}))
-            self._before = copied(given, {})
+        if not self._is_detached:
+            list.__setitem__(self, slice(None), copied(self._before, {}))
+            self._is_detached = True
 
     def check(self) -> None:
-        """Refuses a change of the copies."""
-        if self._before is None:
-            return
-        own = list.copy(self)
-        # Comparing is faster, but fails for an array and for a class without equality.
-        with contextlib.suppress(ValueError):
-            if own == self._before:
-                return
-        if first_difference(self._before, own, "messages"):
+        """Refuses a change of either copy."""
+        copies = [self._shared, list.copy(self)] if self._is_detached else [self._shared]
+        if not all(_are_equal(self._before, each) for each in copies):
             raise WrongState(
                 "a tool or an output function has changed ctx.messages, which a replay would lack; "
                 "use a history processor, or give it inline=True"

@@ -16,6 +16,7 @@ from pydantic_ai.durable_exec._toolset import toolset_for_unit
 from .._execution import required
 from .._guard import allow_io
 from .._host import Host
+from ._pydantic_history import Snapshots
 from ._replay import warn_of_run
 
 _METHOD_NOT_FOUND = -32601
@@ -110,6 +111,7 @@ class Sessions:
         self.generations: dict[str, int] = {}
         #: Those of the dynamic tools that a step of this execution has listed, by name. Each run may get others.
         self.functions: dict[str, object] = {}
+        self.snapshots = Snapshots()
 
     async def open(self, toolset: Any, ctx: Any) -> _Hold:
         """In a step: enters the toolset of the run. The caller exits it."""
