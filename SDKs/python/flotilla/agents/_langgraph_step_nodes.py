@@ -122,7 +122,8 @@ class _NodeCall:
         self._is_sent = not (self._is_task or self._router) and self._branches.has_object_of_state()
         self._is_disposable = not self._is_sent and _is_disposable(node, next(iter(given.values()), None))
         self._marks = self._branches.marks()
-        self._given, (self._key, self._whole) = given, next(iter(given.items()), ("", None))
+        self._given, self._key = given, next(iter(given), "")
+        self._whole = given.get(self._key)
         is_divisible = self._is_disposable and self._key.isdigit() and has_members(self._whole)
         members = reachable_members(step.function, int(self._key), self._whole) if is_divisible else None
         self._take(None if members is None else sorted(members))
