@@ -20,6 +20,7 @@ from ._agent_runs import noting
 from ._aliases import LISTS, Aliases, attributes_of, containers_of, copied, fill, first_difference, is_mutable, parts_of
 from ._langgraph_edit_log import Edit, content_of, edits_of, edits_since, note_edits
 from ._langgraph_messages import Conversations, conversations, copied_messages, is_conversation, text_of
+from ._langgraph_results import dump, load
 from ._members import assign, encoded_members, is_client, public_members
 from ._merges import MISSING, Merge, is_equal
 from ._outlines import exact_data, is_opaque, outline
@@ -79,11 +80,7 @@ class GivenState:
             if moves is None or path not in bases or (own := self._members.get(path)) is None:
                 continue
             if first is self or not any(each.key == key and each.run is not run for each in edits_of(own)):
-                new = (
-                    with_set_fields(from_classes(apart[0]["value"]), apart[0])
-                    if place is None
-                    else updates[place][name]
-                )
+                new = _restored(apart[0]) if place is None else updates[place][name]
                 edit = Edit(key, run, own, content_of(own))
                 # A task resumes without the edits of other tasks, although its recorded value has them.
                 lacking = [] if first is self else edits_since(first._seen[path], edit.before)
@@ -140,10 +137,15 @@ class StateCopies:
         self._before = {name: _content(item) for name, item in self.copies.items()}
         self._members = members_in(self.copies)
         self._encoded = encoded_members(self._members)
-        self._exact = {path: exact_data(self._members[path], has_set_fields=False) for path in self._encoded}
+        self._exact = {path: self._exact_data(path) for path in self._members}
         self._held = {name: _parts(item) for name, item in self.copies.items() if has_members(item)}
         self._aliases = Aliases(self._members)
         self._unwatched = _unwatched(self.copies, self._aliases)
+
+    def _exact_data(self, path: str) -> object:
+        """The JSON of a member has its keys, and the outline does for one without JSON."""
+        member = self._members[path]
+        return exact_data(member, has_set_fields=False), path in self._encoded or outline(member)
 
     def check(self, caller: str, result: object, sent: str | None = None) -> list[Any]:
         """Refuses a change that the tool's result does not carry. Returns the edits for `GivenState.merge`.
@@ -154,9 +156,7 @@ class StateCopies:
         names = {name for name, _ in updates}
         carried = [_content(value) for _, value in updates]
         # JSON does not show that a text has become an enum or a date.
-        edited = {
-            path for path, data in self._exact.items() if exact_data(self._members[path], has_set_fields=False) != data
-        }
+        edited = {path for path, data in self._exact.items() if self._exact_data(path) != data}
         for argument, before in self._before.items():
             after = _content(self.copies[argument])
             changed = {name for name in before | after if before.get(name) != after.get(name)}
@@ -172,7 +172,7 @@ class StateCopies:
             # Nearly each update names the messages, for the tool's own one.
             if not is_carried or (changed and not self.conversations.are_carried(caller, [result, updates])):
                 if _is_step(caller):
-                    lacking = ", ".join(sorted(repr(each) for each in changed - names if each)) or "that"
+                    lacking = ", ".join(sorted(repr(each) for each in changed - names if each)) or "that change"
                     raise WrongState(f"{caller} has changed its input in place, and its result lacks {lacking}")
                 raise WrongState(
                     f"{caller} or parallel code has changed the state in place; "
@@ -211,6 +211,9 @@ class StateCopies:
 
         after = encoded_members({path: self._members[path] for path in self._encoded}) if commands_in(result) else {}
         changed = {path: data for path, data in after.items() if data != self._encoded[path] or path in edited}
+        # Those of a state are recorded one by one if it has no JSON.
+        odd = [each for each in edited if each not in after and commands_in(result)]
+        yield from self._edits_without_json(caller, result, sorted(each for each in odd if "." in each))
         carried = set[str]()
         moves = self._aliases.moves({path: self._members[path] for path in changed}) if changed else {}
         for place, update in enumerate(_updates(result) if changed else ()):
@@ -232,6 +235,29 @@ class StateCopies:
                     yield [path, None, name or argument, moves[path], plain]
                 else:
                     warn(f"{caller} has edited {path} in place, and parallel calls lack that; return that object")
+
+    def _edits_without_json(self, caller: str, result: object, paths: list[str]) -> Iterator[list[Any]]:
+        """LangGraph's serializer also takes NaN, arrays, and keys that are no text."""
+        moves = self._aliases.moves({path: self._members[path] for path in paths}) if paths else {}
+        for path in paths:
+            own, name = self._members[path], path.partition(".")[2]
+            if places := [place for place, update in enumerate(_updates(result)) if update.get(name) is own]:
+                yield [path, places[0], name, moves[path]]
+                continue
+            try:
+                yield [path, None, name, moves[path], {"serialized": dump(own)}]
+            except Unencodable:
+                raise Unencodable(
+                    f"{caller} has edited '{name}' in place, and that holds a value which cannot be recorded; "
+                    "keep such a value in another member"
+                ) from None
+
+
+def _restored(record: dict[str, Any]) -> object:
+    """Returns a member that was recorded apart from the update."""
+    return (
+        load(record["serialized"]) if "serialized" in record else with_set_fields(from_classes(record["value"]), record)
+    )
 
 
 def _restorable(value: object) -> dict[str, Any] | None:
@@ -269,7 +295,9 @@ def members_in(given: dict[str, Any]) -> dict[str, Any]:
     return {
         path: item
         for path, item in members.items()
-        if parts_of(item) is not None and not isinstance(item, tuple) and not conversations(item)
+        if parts_of(item) is not None
+        and not isinstance(item, tuple)
+        and not (is_conversation(item) if "." in path else conversations(item))
     }
 
 

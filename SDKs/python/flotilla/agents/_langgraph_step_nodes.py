@@ -225,7 +225,9 @@ class _NodeCall:
             yield
         except Exception as error:
             if is_for_graph(error):
-                problem = f"step '{self._step.name}' interrupts its graph; do that in a node that is no step"
+                problem = (
+                    f"step '{self._step.name}' interrupts its graph or calls into it; do that in a node that is no step"
+                )
                 raise WrongState(problem) from None
             if isinstance(error, FlotillaError) or _error_classes.is_registered(error):
                 raise

@@ -3,6 +3,7 @@
 import collections
 import contextlib
 import dataclasses
+import math
 from collections.abc import Callable
 from typing import Any, NoReturn
 
@@ -46,7 +47,7 @@ def _differs(one: Any, other: Any) -> bool:
 def is_equal(one: object, other: object) -> bool:
     """Also compares the fields that the application's `==` ignores, as that of an entity with an ID does."""
     if one is other or _differs(one, other):
-        return one is other
+        return one is other or all(isinstance(each, float) and math.isnan(each) for each in (one, other))
     try:
         return (
             type(one) in SCALARS or (data := encode(one)) == (second := encode(other)) or parse(data) == parse(second)
