@@ -2,11 +2,13 @@
 
 import dataclasses
 import functools
+from decimal import Decimal
 from typing import Any, TypedDict
 
 import pydantic
 import pytest
 from langchain_core.runnables import RunnableLambda
+from langgraph.types import Command
 
 import flotilla
 from shops import deployed, result_of
@@ -173,3 +175,21 @@ async def test_a_dict_that_resets_nothing_is_accepted(function):
         await flotilla.step(function)(1)
 
     await final_state(sequence(Account, node), {})
+
+
+class Price:
+    @flotilla.step
+    async def __call__(self, state):
+        return Command(update={"current": Decimal("1.10")})
+
+
+class PlainPrice:
+    @flotilla.step
+    def __call__(self, state):
+        return {"current": Decimal("1.10")}
+
+
+@pytest.mark.parametrize("kind", [Price, PlainPrice])
+async def test_an_object_whose_call_is_a_step_is_a_step_node(kind):
+    builder = sequence(Library, kind(), lambda state: {"current": state["current"] * 2})
+    assert await final_state(builder, {}) == {"current": "2.20"}

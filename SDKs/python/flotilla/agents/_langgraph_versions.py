@@ -5,6 +5,7 @@ The engine takes a renamed step for a new one, and a plain step's record does no
 
 import dataclasses
 import functools
+import inspect
 import itertools
 import weakref
 from collections.abc import Iterator
@@ -31,6 +32,8 @@ def routers_of(graph: Any) -> Iterator[Any]:
 def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
     """Returns that of a node, a router or a task, with the arguments that the application has bound."""
     function: Any = runnable.func or runnable.afunc
+    if isinstance(inspect.getattr_static(type(function), "__call__", None), Step):
+        function = function.__call__
     return function if isinstance(function, functools.partial) else functools.partial(function)
 
 
