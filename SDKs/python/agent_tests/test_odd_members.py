@@ -5,10 +5,15 @@ import operator
 from typing import Annotated, Any, TypedDict
 
 import pytest
-from langchain_core.messages import AIMessage, HumanMessage
-from langgraph.graph import END, START, StateGraph
+from langchain_core.messages import AIMessage, HumanMessage, ToolMessage
+from langchain_core.tools import InjectedToolCallId
+from langgraph.graph import END, START, MessagesState, StateGraph
+from langgraph.prebuilt import InjectedState, ToolNode
+from langgraph.types import Command
 
 import flotilla
+from flotilla.agents._merges import is_equal
+from flotilla.langgraph import tool
 from shops import result_of
 from test_step_nodes import sequence
 
@@ -79,3 +84,66 @@ async def test_parallel_edits_of_such_a_member_are_merged(odd, last, caplog):
 
     assert await result_of(ask) == [2, 2]
     caplog.clear()
+
+
+class Chat(MessagesState):
+    facts: Annotated[dict[str, Any], operator.or_]
+
+
+@pytest.mark.parametrize("odd", [ODD[0], {"thread": [HumanMessage("question", id="first")]}])
+@pytest.mark.parametrize("gets_member", [False, True])
+async def test_the_second_call_of_a_tool_sees_the_edit_of_the_first(odd, gets_member):
+    def pay(facts, id):
+        if not facts["is paid"]:
+            charges.append(id)
+            facts["is paid"] = True
+        return Command(update={"facts": facts, "messages": [ToolMessage("done", tool_call_id=id)]})
+
+    async def by_member(facts: Annotated[dict, InjectedState("facts")], id: Annotated[str, InjectedToolCallId]):
+        """Pays."""
+        return pay(facts, id)
+
+    async def by_state(state: Annotated[dict, InjectedState], id: Annotated[str, InjectedToolCallId]):
+        """Pays."""
+        return pay(state["facts"], id)
+
+    async def ask(script):
+        calls = [{"name": function.__name__, "args": {}, "id": id} for id in "ab"]
+        await graph.ainvoke({"facts": {"is paid": False} | odd, "messages": [AIMessage("", tool_calls=calls)]})
+
+    function, charges = by_member if gets_member else by_state, []
+    graph = sequence(Chat, ToolNode([tool(function)])).compile()
+    await result_of(ask)
+    assert charges == ["a"]
+
+
+async def test_a_changed_key_reaches_a_member_without_json():
+    @flotilla.step
+    def move(state):
+        state["facts"]["cells"][9, 1] = state["facts"]["cells"].pop((9, 0))
+        return {"facts": {"moves": 1}}
+
+    async def ask(script):
+        return [
+            *(await sequence(Ledger, move).compile().ainvoke({"facts": {"cells": {(9, 0): "a"}}}))["facts"]["cells"]
+        ]
+
+    assert await result_of(ask) == [[9, 1]]
+
+
+async def test_an_edit_beside_a_client_is_accepted_if_the_update_has_it():
+    @flotilla.step
+    def count(state):
+        state["facts"]["count"] = 1
+        return {"facts": {"count": 1}}
+
+    async def ask(script):
+        state = await sequence(Ledger, count).compile().ainvoke({"facts": {"count": 0, "client": object()}})
+        return state["facts"]["count"]
+
+    assert await result_of(ask) == 1
+
+
+def test_lists_with_nan_in_the_same_place_are_equal():
+    assert is_equal({"scores": [float("nan"), 2.0]}, {"scores": [float("nan"), 2.0]})
+    assert not is_equal({"scores": [float("nan"), 2.0]}, {"scores": [2.0, float("nan")]})

@@ -193,3 +193,43 @@ class PlainPrice:
 async def test_an_object_whose_call_is_a_step_is_a_step_node(kind):
     builder = sequence(Library, kind(), lambda state: {"current": state["current"] * 2})
     assert await final_state(builder, {}) == {"current": "2.20"}
+
+
+async def test_an_unnamed_member_is_searched_once_although_its_objects_refer_to_each_other():
+    class Friends(list):
+        reads = 0
+
+        def __iter__(self):
+            Friends.reads += 1
+            return super().__iter__()
+
+    def meet(state):
+        people = [Friends() for _ in range(6)]
+        for each in people:
+            each.extend(people)
+        return {"pages": people, "current": []}
+
+    async def ask(script):
+        await sequence(Library, meet, flotilla.step(by_length)).compile().ainvoke({})
+
+    await result_of(ask)
+    assert Friends.reads < 1_000
+
+
+def by_length(state):
+    return {"current": len(state["current"])}
+
+
+class Stock(pydantic.BaseModel):
+    is_dry_run: bool = False
+    stock: str = ""
+
+
+@pytest.mark.parametrize("hint", [Stock, Order | str])
+async def test_a_part_of_the_state_is_also_refused_under_the_nodes_own_schema_or_a_union(hint):
+    def check(state) -> hint:
+        return {"stock": "ok"}
+
+    builder = sequence(Order, caller_of(flotilla.step(check)), input_schema=Stock)
+    with pytest.raises(flotilla.RunFailed, match="would reset"):
+        await final_state(builder, {"is_dry_run": True})

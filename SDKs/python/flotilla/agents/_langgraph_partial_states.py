@@ -3,23 +3,34 @@
 import contextlib
 import dataclasses
 import functools
+import types
+import typing
+from collections.abc import Mapping
 from typing import Any
 
 from pydantic import BaseModel
 
 from .._steps import Step
 from ..errors import WrongState
-from ._langgraph_repeats import running_graphs
+from ._langgraph_repeats import running_graphs, running_node
 
 
 def _fields_of_state(step: Step[..., Any]) -> dict[str, object]:
     """Returns those of the running graph's state with their aliases, if the step's annotation is its class."""
-    builders = [getattr(each, "builder", None) for each in running_graphs.get()[-1:]]
-    schemas = [getattr(each, name, None) for each in builders for name in ("state_schema", "output_schema")]
+    if (builder := next((getattr(each, "builder", None) for each in running_graphs.get()[-1:]), None)) is None:
+        return {}
+    node = builder.nodes.get((running_node.get() or {}).get("metadata", {}).get("langgraph_node"))
+    schemas = builder.state_schema, builder.output_schema, getattr(node, "input_schema", None)
     # The call itself reports an annotation that has no decoder.
     with contextlib.suppress(TypeError, NameError):
         hint = step._result.codec.hint
-        for kind in (each for each in schemas if isinstance(each, type) and hint in (each, each | None)):
+        kinds = typing.get_args(hint) if typing.get_origin(hint) in (typing.Union, types.UnionType) else (hint,)
+        # A dict may stay one.
+        if any(
+            isinstance(kind := typing.get_origin(each) or each, type) and issubclass(kind, Mapping) for each in kinds
+        ):
+            return {}
+        for kind in (each for each in kinds if isinstance(each, type) and each in schemas):
             if dataclasses.is_dataclass(kind):
                 return dict.fromkeys(each.name for each in dataclasses.fields(kind))
             if issubclass(kind, BaseModel):

@@ -75,8 +75,8 @@ class GivenState:
         }
         for path, place, name, moves, *apart in edits:
             if moves is None and path in self._given:
-                assign(self._given[path], name, updates[place][name])
-                assigned.append(updates[place][name])
+                assigned.append((_parts(updates[place][apart[0]]) if apart else updates[place])[name])
+                assign(self._given[path], name, assigned[-1])
             if moves is None or path not in bases or (own := self._members.get(path)) is None:
                 continue
             if first is self or not any(each.key == key and each.run is not run for each in edits_of(own)):
@@ -142,10 +142,17 @@ class StateCopies:
         self._aliases = Aliases(self._members)
         self._unwatched = _unwatched(self.copies, self._aliases)
 
-    def _exact_data(self, path: str) -> object:
-        """The JSON of a member has its keys, and the outline does for one without JSON."""
-        member = self._members[path]
-        return exact_data(member, has_set_fields=False), path in self._encoded or outline(member)
+    def _exact_data(self, path: str) -> Any:
+        """Stands for a member, or for each part of one without JSON. Only the JSON would have its keys."""
+        if path in self._encoded:
+            return exact_data(self._members[path], has_set_fields=False)
+        return {
+            key: (
+                exact_data(item, has_set_fields=False),
+                [[*each] for each in containers_of({"": item}) if isinstance(each, dict)],
+            )
+            for key, item in (parts_of(self._members[path]) or {}).items()
+        }
 
     def check(self, caller: str, result: object, sent: str | None = None) -> list[Any]:
         """Refuses a change that the tool's result does not carry. Returns the edits for `GivenState.merge`.
@@ -199,12 +206,17 @@ class StateCopies:
         return self.conversations.with_references(result) if commands_in(result) else (result, {})
 
     def _assignments(self, result: object) -> Iterator[list[Any]]:
-        """Yields those to a whole state that the result carries. `_edits` has those to an argument without messages."""
+        """Yields those to an argument with messages or without JSON that the result carries, or that it holds whole."""
         for argument, before in self._held.items():
-            members = {} if argument in self._members else _parts(self.copies[argument])
+            own = self.copies[argument]
+            members = {} if argument in self._encoded else _parts(own)
             new = {k: v for k, v in members.items() if before.get(k, MISSING) is not v and not is_conversation(v)}
             for place, update in enumerate(_updates(result) if new else ()):
-                yield from ([argument, place, k, None] for k, v in new.items() if is_equal(update.get(k, MISSING), v))
+                if holders := [name for name, item in update.items() if item is own]:
+                    yield from ([argument, place, k, None, holders[0]] for k in new if isinstance(k, str))
+                else:
+                    carried = (k for k, v in new.items() if is_equal(update.get(k, MISSING), v))
+                    yield from ([argument, place, k, None] for k in carried)
 
     def _edits(self, caller: str, result: object, edited: set[str]) -> Iterator[list[Any]]:
         """An edited member is recorded apart if no update equals it, because later calls must see the edit."""
@@ -247,10 +259,23 @@ class StateCopies:
             try:
                 yield [path, None, name, moves[path], {"serialized": dump(own)}]
             except Unencodable:
+                if self._has_changed_parts(path, [update.get(name) for update in _updates(result)]):
+                    continue
                 raise Unencodable(
                     f"{caller} has edited '{name}' in place, and that holds a value which cannot be recorded; "
                     "keep such a value in another member"
                 ) from None
+
+    def _has_changed_parts(self, path: str, values: list[object]) -> bool:
+        """Whether one of an update's dicts has each item of a member that has changed, for its reducer to join."""
+        before, after, own = self._exact[path], self._exact_data(path), self._members[path]
+        if path in self._encoded or not isinstance(own, dict) or before.keys() - after.keys():
+            return False
+        changed = [key for key in after if before.get(key) != after[key]]
+        return any(
+            isinstance(each, dict) and all(is_equal(each.get(key, MISSING), own[key]) for key in changed)
+            for each in values
+        )
 
 
 def _restored(record: dict[str, Any]) -> object:

@@ -7,7 +7,7 @@ import functools
 import types
 from typing import Any
 
-from ._aliases import containers_of, is_mutable, parts_of
+from ._aliases import mutable_ids, parts_of
 from ._langgraph_messages import is_conversation
 from ._members import assign
 from ._sources import source_of
@@ -57,10 +57,10 @@ def _count_uses(code: types.CodeType, name: str) -> int | None:
 
 def _sharing(named: dict[str, Any], members: dict[str, Any]) -> dict[str, Any]:
     """Returns the members that hold an object of the named ones, and so would change with it."""
-    if not (ids := {id(each) for each in containers_of(named) if is_mutable(each)}):
+    if not (ids := mutable_ids((*named.values(),))):
         return {}
     others = {name: item for name, item in members.items() if name not in named}
-    return {name: item for name, item in others.items() if not ids.isdisjoint(map(id, containers_of({name: item})))}
+    return {name: item for name, item in others.items() if not ids.isdisjoint(mutable_ids(item))}
 
 
 def with_members(state: Any, members: dict[str, Any]) -> Any:

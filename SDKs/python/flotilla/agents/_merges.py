@@ -30,15 +30,24 @@ def conflict(path: str) -> NoReturn:
 
 
 def _differs(one: Any, other: Any) -> bool:
-    """Like `!=`, which gives no single answer for an array or a table, also inside a container."""
+    """Like `!=`, which is true for NaN, and gives no single answer for an array or a table."""
     try:
-        return bool(one != other)
+        if not one != other:  # noqa: SIM202
+            return False
+        if type(one) is type(other) and type(one) in (list, tuple, dict) and len(one) == len(other):
+            # They may differ only in their objects for NaN.
+            parts, others = parts_of(one) or {}, parts_of(other) or {}
+            return any(
+                key not in others or (item is not others[key] and _differs(item, others[key]))
+                for key, item in parts.items()
+            )
+        return not all(isinstance(each, float) and math.isnan(each) for each in (one, other))
     except (ValueError, TypeError, RuntimeError):
         if type(one) is not type(other):
             return True
-    if (parts := parts_of(one)) is not None:
+    if (members := parts_of(one)) is not None:
         others = parts_of(other) or {}
-        return parts.keys() != others.keys() or not all(is_equal(item, others[key]) for key, item in parts.items())
+        return members.keys() != others.keys() or not all(is_equal(item, others[key]) for key, item in members.items())
     if hasattr(one, "equals"):
         return not one.equals(other)
     return not hasattr(one, "tolist") or bool(one.tolist() != other.tolist())
@@ -47,7 +56,7 @@ def _differs(one: Any, other: Any) -> bool:
 def is_equal(one: object, other: object) -> bool:
     """Also compares the fields that the application's `==` ignores, as that of an entity with an ID does."""
     if one is other or _differs(one, other):
-        return one is other or all(isinstance(each, float) and math.isnan(each) for each in (one, other))
+        return one is other
     try:
         return (
             type(one) in SCALARS or (data := encode(one)) == (second := encode(other)) or parse(data) == parse(second)

@@ -105,6 +105,11 @@ class _Search:
         #: The members that it takes from the context itself.
         self.used = set[object]()
 
+    def _is_shared(self, member: object) -> bool:
+        """A tool gets no copy of a context's member without JSON, but does of such a container in a graph's state."""
+        is_copied = self.holders is not _HOLDERS and parts_of(member) is not None
+        return not is_copied and not encoded_members({"": member})
+
     def is_own(self, declared: object) -> bool:
         """Whether a function is the application's. Frameworks are too large to search."""
         return is_of_application(declared) or package_of(declared) in self._packages
@@ -151,7 +156,7 @@ class _Search:
                 kind: type = type(owner.value)
                 is_shared = is_declared_single(kind, str(name))
             else:
-                is_shared = _is_immutable(value) or (is_root and not encoded_members({"": value}))
+                is_shared = _is_immutable(value) or (is_root and self._is_shared(value))
             self._parts[key] = _Value(value, _Kind.OTHER if is_shared else _Kind.PART)
         return self._parts[key]
 
