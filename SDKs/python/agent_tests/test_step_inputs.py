@@ -169,7 +169,15 @@ def by_alias(state) -> Account:
     return {"userId": 3}
 
 
-@pytest.mark.parametrize("function", [by_id, by_alias])
+class Declined(pydantic.BaseModel):
+    reason: str
+
+
+def by_union(state) -> Declined | Account:
+    return {"reason": "no funds"}
+
+
+@pytest.mark.parametrize("function", [by_id, by_alias, by_union])
 async def test_a_dict_that_resets_nothing_is_accepted(function):
     async def node(state):
         await flotilla.step(function)(1)
@@ -189,7 +197,7 @@ class PlainPrice:
         return {"current": Decimal("1.10")}
 
 
-@pytest.mark.parametrize("kind", [Price, PlainPrice])
+@pytest.mark.parametrize("kind", [Price, PlainPrice, lambda: functools.partial(Price())])
 async def test_an_object_whose_call_is_a_step_is_a_step_node(kind):
     builder = sequence(Library, kind(), lambda state: {"current": state["current"] * 2})
     assert await final_state(builder, {}) == {"current": "2.20"}

@@ -145,14 +145,14 @@ def containers_of(members: dict[Any, Any]) -> list[object]:
     return [each for item in members.values() for _, each in _walk(item, "")]
 
 
-def mutable_ids(value: object) -> set[int]:
-    """Returns those of the containers in a value. Unlike a search for paths, it visits each only once."""
+def containers_by_id(value: object) -> dict[int, object]:
+    """Returns those in a value. Unlike a search for paths, it visits each only once."""
     seen, pending = dict[int, object](), [value]
     while pending:
         if id(each := pending.pop()) not in seen and (parts := parts_of(each)) is not None:
             seen[id(each)] = each
             pending += [item for item in parts.values() if type(item) not in _SCALARS]
-    return {key for key, each in seen.items() if is_mutable(each)}
+    return seen
 
 
 class Aliases:

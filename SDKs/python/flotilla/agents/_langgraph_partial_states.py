@@ -45,7 +45,9 @@ def refusing_partial_states(step: Step[..., Any]) -> Step[..., Any]:
 
     def checked(result: object) -> object:
         keys = [*result] if isinstance(result, dict) else [*fields]
-        if lacking := sorted(name for name, alias in fields.items() if name not in keys and alias not in keys):
+        lacking = sorted(name for name, alias in fields.items() if name not in keys and alias not in keys)
+        # A dict with other keys is for another class of a union.
+        if lacking and (not keys or len(lacking) < len(fields)):
             raise WrongState(
                 f"step '{step.name}' has returned a dict, and its annotation would reset {lacking} of the graph's "
                 "state; annotate the result as a dict or a TypedDict, or add the step itself as the node"

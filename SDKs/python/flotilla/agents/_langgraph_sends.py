@@ -12,7 +12,7 @@ from langgraph.pregel import _algo
 from langgraph.types import Send
 
 from .._execution import in_workflow
-from ._aliases import mutable_ids
+from ._aliases import containers_by_id
 from ._langgraph_inputs import digest_of_member, members_of
 from ._replay import local
 
@@ -45,7 +45,7 @@ class _FanOut:
     def held(self) -> set[int]:
         """The places of the arguments that are objects of the state."""
         state = {name: each.get() for name, each in self._channels.items() if name != TASKS and each.is_available()}
-        ids = mutable_ids((*state.values(),))
+        ids = containers_by_id(state)
         return {place for place, each in enumerate(self._sends) if isinstance(each, Send) and id(each.arg) in ids}
 
     @functools.cached_property

@@ -75,7 +75,10 @@ class GivenState:
         }
         for path, place, name, moves, *apart in edits:
             if moves is None and path in self._given:
-                assigned.append((_parts(updates[place][apart[0]]) if apart else updates[place])[name])
+                holder, name = (
+                    (_parts(updates[place][apart[0]]), from_classes(name)) if apart else (updates[place], name)
+                )
+                assigned.append(holder.get(name, MISSING))
                 assign(self._given[path], name, assigned[-1])
             if moves is None or path not in bases or (own := self._members.get(path)) is None:
                 continue
@@ -143,16 +146,11 @@ class StateCopies:
         self._unwatched = _unwatched(self.copies, self._aliases)
 
     def _exact_data(self, path: str) -> Any:
-        """Stands for a member, or for each part of one without JSON. Only the JSON would have its keys."""
+        """Stands for a member. A dict without JSON is split by its keys, which only the JSON would have."""
         if path in self._encoded:
             return exact_data(self._members[path], has_set_fields=False)
-        return {
-            key: (
-                exact_data(item, has_set_fields=False),
-                [[*each] for each in containers_of({"": item}) if isinstance(each, dict)],
-            )
-            for key, item in (parts_of(self._members[path]) or {}).items()
-        }
+        member = self._members[path]
+        return [(key, _with_keys(item)) for key, item in (member if isinstance(member, dict) else {"": member}).items()]
 
     def check(self, caller: str, result: object, sent: str | None = None) -> list[Any]:
         """Refuses a change that the tool's result does not carry. Returns the edits for `GivenState.merge`.
@@ -211,9 +209,10 @@ class StateCopies:
             own = self.copies[argument]
             members = {} if argument in self._encoded else _parts(own)
             new = {k: v for k, v in members.items() if before.get(k, MISSING) is not v and not is_conversation(v)}
-            for place, update in enumerate(_updates(result) if new else ()):
+            removed = [k for k in before if k not in members] if argument not in self._encoded else []
+            for place, update in enumerate(_updates(result) if new or removed else ()):
                 if holders := [name for name, item in update.items() if item is own]:
-                    yield from ([argument, place, k, None, holders[0]] for k in new if isinstance(k, str))
+                    yield from ([argument, place, with_classes(k), None, holders[0]] for k in [*new, *removed])
                 else:
                     carried = (k for k, v in new.items() if is_equal(update.get(k, MISSING), v))
                     yield from ([argument, place, k, None] for k in carried)
@@ -268,14 +267,22 @@ class StateCopies:
 
     def _has_changed_parts(self, path: str, values: list[object]) -> bool:
         """Whether one of an update's dicts has each item of a member that has changed, for its reducer to join."""
-        before, after, own = self._exact[path], self._exact_data(path), self._members[path]
-        if path in self._encoded or not isinstance(own, dict) or before.keys() - after.keys():
+        if path in self._encoded or not isinstance(own := self._members[path], dict):
+            return False
+        before, after = dict(self._exact[path]), dict(self._exact_data(path))
+        # A reducer neither removes nor moves an item.
+        if [*after][: len(before)] != [*before]:
             return False
         changed = [key for key in after if before.get(key) != after[key]]
         return any(
             isinstance(each, dict) and all(is_equal(each.get(key, MISSING), own[key]) for key in changed)
             for each in values
         )
+
+
+def _with_keys(value: object) -> object:
+    keys = [[*each] for each in containers_of({"": value}) if isinstance(each, dict)]
+    return exact_data(value, has_set_fields=False), keys
 
 
 def _restored(record: dict[str, Any]) -> object:

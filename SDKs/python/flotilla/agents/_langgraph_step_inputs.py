@@ -7,7 +7,7 @@ import functools
 import types
 from typing import Any
 
-from ._aliases import mutable_ids, parts_of
+from ._aliases import containers_by_id, is_mutable, parts_of
 from ._langgraph_messages import is_conversation
 from ._members import assign
 from ._sources import source_of
@@ -57,10 +57,10 @@ def _count_uses(code: types.CodeType, name: str) -> int | None:
 
 def _sharing(named: dict[str, Any], members: dict[str, Any]) -> dict[str, Any]:
     """Returns the members that hold an object of the named ones, and so would change with it."""
-    if not (ids := mutable_ids((*named.values(),))):
+    if not (ids := {key for key, each in containers_by_id((*named.values(),)).items() if is_mutable(each)}):
         return {}
     others = {name: item for name, item in members.items() if name not in named}
-    return {name: item for name, item in others.items() if not ids.isdisjoint(mutable_ids(item))}
+    return {name: item for name, item in others.items() if not ids.isdisjoint(containers_by_id(item))}
 
 
 def with_members(state: Any, members: dict[str, Any]) -> Any:

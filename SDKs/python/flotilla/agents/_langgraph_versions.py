@@ -7,6 +7,7 @@ import dataclasses
 import functools
 import inspect
 import itertools
+import typing
 import weakref
 from collections.abc import Iterator
 from typing import Any
@@ -32,9 +33,10 @@ def routers_of(graph: Any) -> Iterator[Any]:
 def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
     """Returns that of a node, a router or a task, with the arguments that the application has bound."""
     function: Any = runnable.func or runnable.afunc
-    if isinstance(inspect.getattr_static(type(function), "__call__", None), Step):
-        function = function.__call__
-    return function if isinstance(function, functools.partial) else functools.partial(function)
+    bound = function if isinstance(function, functools.partial) else functools.partial(function)
+    if isinstance(inspect.getattr_static(type(bound.func), "__call__", None), Step):
+        return functools.partial(typing.cast(Any, bound.func).__call__, *bound.args, **bound.keywords)
+    return bound
 
 
 def _steps_of(graph: Any) -> Iterator[str]:

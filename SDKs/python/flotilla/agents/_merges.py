@@ -53,7 +53,7 @@ def _differs(one: Any, other: Any) -> bool:
     return not hasattr(one, "tolist") or bool(one.tolist() != other.tolist())
 
 
-def is_equal(one: object, other: object) -> bool:
+def is_equal(one: object, other: object, outer: tuple[int, ...] = ()) -> bool:
     """Also compares the fields that the application's `==` ignores, as that of an entity with an ID does."""
     if one is other or _differs(one, other):
         return one is other
@@ -62,7 +62,9 @@ def is_equal(one: object, other: object) -> bool:
             type(one) in SCALARS or (data := encode(one)) == (second := encode(other)) or parse(data) == parse(second)
         )
     except Unencodable:
-        return True
+        # `outer` has the IDs of the objects around this one, to which it may refer.
+        parts, others = {} if id(one) in outer else parts_of(one) or {}, parts_of(other) or {}
+        return all(is_equal(item, others.get(key, MISSING), (*outer, id(one))) for key, item in parts.items())
 
 
 def _have_equal_item(one: list[Any], other: list[Any]) -> bool:
