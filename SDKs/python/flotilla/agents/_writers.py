@@ -364,7 +364,8 @@ def _can_change(context: object) -> bool:
     members = public_members(context)
     recorded = {name: members[name] for name in encoded_members(members)}
     has_defaults = parts_of(context) is None and is_of_application(type(context))
-    is_open = is_mutable(context) and (recorded or isinstance(context, dict | types.SimpleNamespace) or has_defaults)
+    is_blank = type(context) is types.SimpleNamespace and not all_members(context)
+    is_open = is_mutable(context) and (recorded or isinstance(context, dict) or has_defaults or is_blank)
     return bool(is_open) or not all(map(_is_immutable, recorded.values()))
 
 
