@@ -6,8 +6,10 @@ import sys
 import types
 import unittest.mock
 import uuid
+from datetime import datetime
 from pathlib import Path
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import agents
 import openai
@@ -453,3 +455,14 @@ async def test_a_denial_without_a_reason_gets_the_text_of_the_runs_formatter(rea
         (request,) = await events_of(handle, flotilla.agents.ApprovalRequest, 1)
         await flotilla.agents.answer(handle, request.id, False, reason)
         assert await handle.result(timeout=30) == f"Done: {text}"
+
+
+async def test_a_time_with_a_named_zone_becomes_its_text() -> None:
+    async def due() -> datetime:
+        return datetime(2027, 3, 25, 9, tzinfo=ZoneInfo("Europe/Berlin"))
+
+    async def ask(script: str) -> bool:
+        agent = shop(tools=[tool(due)], tool_use_behavior="stop_on_first_tool", output_type=datetime)
+        return isinstance((await run(agent, script)).final_output, datetime)
+
+    assert await result_of(ask, "due") is False

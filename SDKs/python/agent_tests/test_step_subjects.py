@@ -6,12 +6,13 @@ import dataclasses
 import uuid
 
 import pytest
-from langchain_core.runnables import RunnableLambda
+from langchain_core.runnables import RunnableConfig, RunnableLambda
 from langgraph.config import get_config
-from langgraph.runtime import get_runtime
+from langgraph.runtime import Runtime, get_runtime
+from langgraph.types import TimeoutPolicy
 
 import flotilla
-from shops import deploy, deployed, reason_for_pause, result_of
+from shops import deploy, deployed, reason_for_pause, refusal_of, result_of
 from test_graph_renames import caller_of
 from test_repeated_keys import graph_of
 from test_step_nodes import sequence
@@ -137,3 +138,32 @@ async def test_a_retry_keeps_the_key_of_the_customer_that_the_config_of_a_chain_
     await result_of(ask)
     assert keys[1][:2] == keys[3][:2] and keys[2][1] != keys[1][1]
     caplog.clear()
+
+
+def by_runtime(state, runtime: Runtime[Customer]):
+    return {"name": runtime.context.region}
+
+
+def by_config(state, config: RunnableConfig):
+    return {"name": config["configurable"]["shop"]}
+
+
+@pytest.mark.parametrize(("read", "source"), [(by_runtime, "runtime"), (by_config, "config")])
+async def test_customers_keep_their_results_in_another_order_if_the_step_takes_the_runtime_or_the_config(read, source):
+    async def body(settings, wait):
+        results = await asyncio.gather(*(graph.ainvoke({}, **SOURCES[source][1](each)) for each in settings["names"]))
+        await wait()
+        return [each["name"] for each in results]
+
+    graph = sequence(dict, flotilla.step(read)).compile()
+    async with deployed({"names": ["ann", "bob"]}, {"names": ["bob", "ann"]}, body) as run:
+        assert await run.result(timeout=30) == ["bob", "ann"]
+
+
+async def test_an_idle_timeout_is_refused_because_the_heartbeats_of_a_step_do_not_reach_it():
+    @flotilla.step
+    async def load(state):
+        return {}
+
+    graph = sequence(dict, load, timeout=TimeoutPolicy(idle_timeout=3)).compile()
+    assert "idle_timeout" in await refusal_of(lambda _: graph.ainvoke({}))

@@ -284,6 +284,12 @@ def _open_steps(run: Any) -> list[Call]:
     ]
 
 
+def refuse_idle_timeout() -> None:
+    """Precedes a step whose tokens or heartbeats would keep its node alive outside a workflow."""
+    if has_idle_timeout.get():
+        refuse("a node's idle_timeout cannot see a step's progress; use run_timeout, or the timeouts of flotilla.Retry")
+
+
 async def once(
     config: Any,
     kind: str,
@@ -299,8 +305,8 @@ async def once(
 ) -> Any:
     """Calls `start`, unless an earlier run of the node has made this occurrence of the call."""
     proceed()
-    if has_idle_timeout.get() and kind in ("model", "tool"):
-        refuse("a node's idle_timeout cannot see a step's progress; use run_timeout, or the timeouts of flotilla.Retry")
+    if kind in ("model", "tool"):
+        refuse_idle_timeout()
     run = run_of(config := node_of(config))
     if run is None or SCRATCHPAD not in config["configurable"]:
         return await start()

@@ -24,12 +24,14 @@ from ._errors import CallFailed, restore, without_inputs
 from ._events import has_large_number
 from ._langgraph_configs import ConfigCopies, discard, is_for_graph
 from ._langgraph_messages import has_references, with_messages, with_named_ids
+from ._langgraph_nodes import refuse_idle_timeout
 from ._langgraph_renames import channels, check_names, names_in, names_of_route
 from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_graphs, running_node
 from ._langgraph_results import dump, load
 from ._langgraph_sends import Branches
 from ._langgraph_states import GivenState, SharingUpdate, StateCopies, commands_in, has_members
 from ._langgraph_step_inputs import reachable_members, with_members
+from ._langgraph_step_subjects import data_of
 from ._langgraph_versions import bound_function, check_step, routers_of
 from ._links import links_in, with_links
 from ._outlines import exact_data
@@ -109,6 +111,7 @@ class _NodeCall:
 
     def __init__(self, step: Step[..., Any], node: RunnableCallable, given: dict[str, Any], injected: set[str]) -> None:
         self._step, self._injected = step, injected
+        self._config: Any = None
         routers = (each for graph in running_graphs.get()[-1:] for each in routers_of(graph))
         self._router = next((each for each in routers if each.path is node), None)
         #: Several nodes may share a function, and differ in its object.
@@ -135,6 +138,12 @@ class _NodeCall:
         self._state = GivenState(self._given if names is None else self._given | {self._key: members}).take()
 
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
+        refuse_idle_timeout()
+        # The fingerprint must not have the IDs of the task, which change with its position. An attempt gets copies.
+        if "config" in self._injected and kwargs.get("config"):
+            self._config, kwargs["config"] = kwargs["config"], data_of(kwargs["config"])
+        if "runtime" in self._injected and "runtime" in kwargs:
+            kwargs["runtime"] = getattr(kwargs["runtime"], "context", None)
         if not self._is_task:
             await check_step(self._step.name, is_in_branch=any(size > 1 for size, _ in self._marks))
         await _was_node(self._step.name, self._place, is_one_now=True)
@@ -204,7 +213,7 @@ class _NodeCall:
 
         copies = StateCopies(self._state, is_alone=True)
         configs = ConfigCopies("return that in the state, or change it in a tool")
-        config = configs.copy(kwargs.get("config") if "config" in self._injected else None)
+        config = configs.copy(self._config)
         injected = {"config": config, "runtime": config["configurable"].get(RUNTIME), "writer": discard}
         own = {
             name: copy.copy(each) if self._is_disposable and has_members(each) else each

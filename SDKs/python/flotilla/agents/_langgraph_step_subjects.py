@@ -27,14 +27,15 @@ def _words(code: types.CodeType) -> frozenset[str]:
     return frozenset(code.co_names).union([each for each in code.co_consts if isinstance(each, str)], *inner)
 
 
-def _settings(config: Any) -> dict[str, bytes]:
+def data_of(config: Any) -> dict[str, bytes]:
+    """Returns the application's settings and metadata in a config."""
     metadata = {k: v for k, v in (config.get("metadata") or {}).items() if not str(k).startswith(_FRAMEWORK)}
     return encoded_members(metadata) | (settings_of(config) if config.get("configurable") else {})
 
 
 def owner_of(context: object, config: Any) -> dict[str, str]:
     """Returns the digests of the IDs that may name a customer."""
-    ids = subject_of(context, _settings(config), _DIGITS)
+    ids = subject_of(context, data_of(config), _DIGITS)
     return {path: ids[path] for path in decisive(ids) if not _MACHINE.search(path)}
 
 
@@ -45,7 +46,5 @@ def named_values(function: Any, context: object, config: Any) -> dict[str, objec
     if _READERS.isdisjoint(words := _words(code) if (code := getattr(function, "__code__", None)) else frozenset()):
         return {}
     members = {name: item for name, item in public_members(context).items() if name in words}
-    values = {
-        name: parse(data) for name, data in (_settings(config) | encoded_members(members)).items() if name in words
-    }
+    values = {name: parse(data) for name, data in (data_of(config) | encoded_members(members)).items() if name in words}
     return {name: item for name, item in values.items() if isinstance(item, str | int) and not SECRET.search(name)}

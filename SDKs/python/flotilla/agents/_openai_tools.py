@@ -42,6 +42,7 @@ from pydantic_core import to_jsonable_python
 
 from .._differences import walk
 from .._encoding import warn
+from .._equal_values import has_zone
 from .._execution import in_workflow
 from .._steps import Retry
 from ..errors import WorkflowCodeError
@@ -173,8 +174,9 @@ def _unless_invalid(retry: Retry) -> Callable[[BaseException], bool]:
 def _is_same(back: object, result: object) -> bool:
     """Whether a replay restores a result and its text. The order of a set differs between processes."""
     texts = {_UTC.sub("UTC", str(each)) for each in (back, result)}
-    has_set = any(isinstance(part, set | frozenset) and len(part) > 1 for _, part in walk(result))
-    return type(back) is type(result) and (back == result) is True and len(texts) == 1 and not has_set
+    # The text of a time has only its offset.
+    is_lossy = any((isinstance(part, set | frozenset) and len(part) > 1) or has_zone(part) for _, part in walk(result))
+    return type(back) is type(result) and (back == result) is True and len(texts) == 1 and not is_lossy
 
 
 def _members_of(agent: object) -> dict[str, list[int]]:
