@@ -1,11 +1,14 @@
 """A deploy that renames a field of an agent's output, of a tool's result or of its arguments."""
 
 import asyncio
+import collections
 import contextlib
 import json
+from typing import Literal
 
 import agents
 import pytest
+from openai.types.responses import ResponseFunctionToolCall
 from pydantic import AliasChoices, BaseModel, ConfigDict, Field, computed_field, create_model
 from pydantic.alias_generators import to_camel
 from pydantic_ai import NativeOutput
@@ -248,3 +251,65 @@ def test_a_hand_built_tool_does_not_require_its_optional_arguments():
     schema = create_model("Arguments", order=str, note=(str | None, None)).model_json_schema()
     declared = agents.FunctionTool("refund", "Refunds.", schema, lambda *_: asyncio.sleep(0))
     assert [each.path for each in unknown_arguments({}, schema_of(openai_agents.tool(declared)))] == ["order"]
+
+
+class Line(Renamed):
+    kind: Literal["line"] = "line"
+
+
+class Fee(Old):
+    kind: Literal["fee"] = "fee"
+
+
+class Named(Renamed):
+    name: str = ""
+
+
+@pytest.mark.parametrize(
+    ("hint", "given"),
+    [
+        (Line | Fee, {"kind": "line", "amount": 5}),
+        (Named | Old, {"name": "tea", "amount": 5}),
+        (tuple[Renamed, int], [{"amount": 5}, 1]),
+    ],
+)
+def test_a_field_is_checked_against_its_own_class_of_a_union_or_a_tuple(hint, given):
+    schema = create_model("Arguments", item=(hint, ...)).model_json_schema()
+    assert [each.path for each in unknown_arguments({"item": given}, schema)] == ["item.amount"]
+
+
+def test_a_field_that_the_tagged_class_has_is_known():
+    schema = create_model("Arguments", item=(Line | Fee, ...)).model_json_schema()
+    assert unknown_arguments({"item": {"kind": "fee", "amount": 5}}, schema) == []
+
+
+async def test_a_call_is_checked_against_the_tool_of_its_own_namespace(caplog):
+    class Refunding(agents.Model):
+        async def get_response(self, *args, **kwargs):
+            facts = {"name": "refund", "namespace": "billing", "arguments": '{"amount": 5}', "call_id": "call"}
+            return agents.ModelResponse([ResponseFunctionToolCall(type="function_call", **facts)], agents.Usage(), None)
+
+        def stream_response(self, *args, **kwargs):
+            raise NotImplementedError
+
+    async def by_amount(amount: int | None = None) -> None:
+        pass
+
+    async def by_cents(cents: int | None = None) -> None:
+        raise AssertionError("the call has lost its amount")
+
+    def namespace(name, function):
+        tool = openai_agents.tool(agents.function_tool(function, name_override="refund", needs_approval=True))
+        return agents.tool_namespace(name=name, description=name, tools=[tool])
+
+    @flotilla.workflow
+    async def support() -> None:
+        tools = namespace("billing", settings["billing"]) + namespace("cards", by_amount)
+        await openai_agents.run(agents.Agent(name="shop", model=model, tools=tools), "refund")
+
+    settings, model = collections.UserDict(billing=by_amount), openai_agents.model(Refunding(), stream=False)
+    async with asyncio.timeout(30), flotilla.Node([support], memory=True) as node:
+        run = await node.start(support)
+        await deploy(run, lambda: settings.update(billing=by_cents))
+        assert "'amount'" in await reason_for_pause(run)
+    caplog.clear()

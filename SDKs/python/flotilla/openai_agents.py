@@ -269,6 +269,15 @@ def _calls_in(recorded: dict[str, Any]) -> list[ToolCall]:
     return [ToolCall(each["call_id"], each["name"], parsed(each.get("arguments") or "{}")) for each in calls]
 
 
+def _qualified_in(recorded: dict[str, Any]) -> list[ToolCall]:
+    """The namespace of a deferred tool without one is its own name."""
+    spaces = [each.get("namespace") for each in recorded["output"] if each.get("type") == "function_call"]
+    return [
+        call if space in (None, "", call.name) else dataclasses.replace(call, name=f"{space}.{call.name}")
+        for call, space in zip(_calls_in(recorded), spaces, strict=True)
+    ]
+
+
 class _Model(Model):
     _provider: agents.ModelProvider | None = None
 
@@ -350,9 +359,20 @@ class _Model(Model):
         prompt += [getattr(each, "vector_store_ids", None) for each in tools]
         prompt += [getattr(each, "filters", None) for each in tools]
         asker, context = _first_agent.get()
-        schemas = {each.name: _openai_tools.schema_of(each) for each in tools if isinstance(each, FunctionTool)}
+        schemas = {
+            each.qualified_name: _openai_tools.schema_of(each) for each in tools if isinstance(each, FunctionTool)
+        }
         recorded = await request_model(
-            request, self._options, asker, _identity(items), answered, _calls_in, prompt, context, schemas
+            request,
+            self._options,
+            asker,
+            _identity(items),
+            answered,
+            _calls_in,
+            prompt,
+            context,
+            schemas,
+            qualified_in=_qualified_in,
         )
         # The client library does not validate either, and providers differ in details.
         output = responses.Response.construct(output=recorded["output"]).output

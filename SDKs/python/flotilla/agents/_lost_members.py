@@ -79,17 +79,43 @@ class Unknown(NamedTuple):
     is_missing: bool = False
 
 
+def _target(reference: str, root: Any) -> Any:
+    return functools.reduce(lambda outer, name: outer.get(name, {}), reference.split("/")[1:], root)
+
+
 def _variants(schema: Any, root: Any, depth: int = 0) -> Iterator[dict[str, Any]]:
     if not isinstance(schema, dict) or depth > _DEPTH_MAX:
         yield {}
     elif isinstance(reference := schema.get("$ref"), str):
-        target = functools.reduce(lambda outer, name: outer.get(name, {}), reference.split("/")[1:], root)
-        yield from _variants(target, root, depth + 1)
+        yield from _variants(_target(reference, root), root, depth + 1)
     elif options := [each for key in ("anyOf", "oneOf", "allOf") for each in schema.get(key) or ()]:
         for each in options:
             yield from _variants(each, root, depth + 1)
     else:
         yield schema
+
+
+def _is_joined(schema: Any, root: Any) -> bool:
+    """Whether the variants of a schema add up, and are no alternatives."""
+    if isinstance(schema, dict) and isinstance(reference := schema.get("$ref"), str):
+        schema = _target(reference, root)
+    return isinstance(schema, dict) and "allOf" in schema
+
+
+def _fitting(given: dict[str, Any], objects: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Returns the classes of a union that a value is meant for: by its tag, and then by its keys."""
+
+    def rank(schema: dict[str, Any]) -> tuple[bool, int]:
+        if (fields := schema.get("properties")) is None:
+            return True, len(given)
+        tags = {key: each["const"] for key, each in fields.items() if isinstance(each, dict) and "const" in each}
+        known = len(given) if schema.get("additionalProperties") else len(fields.keys() & given.keys())
+        return all(given.get(key, tag) == tag for key, tag in tags.items()), known
+
+    best = max(map(rank, objects))
+    fitting = [each for each in objects if rank(each) == best]
+    # If none has all the keys, the first loses some.
+    return fitting if best[1] == len(given) else fitting[:1]
 
 
 def _unknown(given: object, schemas: list[Any], root: Any, path: str) -> Iterator[Unknown]:
@@ -98,8 +124,12 @@ def _unknown(given: object, schemas: list[Any], root: Any, path: str) -> Iterato
     if isinstance(given, list) and (items := [each["items"] for each in variants if "items" in each]):
         for each in given:
             yield from _unknown(each, items, root, path)
+    for place, item in enumerate(given if isinstance(given, list) else ()):
+        if items := [each["prefixItems"][place] for each in variants if place < len(each.get("prefixItems", ()))]:
+            yield from _unknown(item, items, root, path)
     objects = [each for each in variants if each.get("type", "object") == "object"]
     if isinstance(given, dict) and objects:
+        objects = objects if any(_is_joined(each, root) for each in schemas) else _fitting(given, objects)
         fields = [each.get("properties") for each in objects]
         others = [each["additionalProperties"] for each in objects if each.get("additionalProperties")]
         for key, item in given.items() if None not in fields or others else ():

@@ -90,15 +90,18 @@ async def request_model(
     schemas: Mapping[str, object],
     settings: dict[str, bytes] | None = None,
     branches: Branches | None = None,
+    qualified_in: Callable[[Any], list[ToolCall]] | None = None,
 ) -> Any:
     """Records a model request of an agent or a node, unless that has to end.
 
     The request holds the results of the `answered` call IDs. `prompt` has what a deploy may edit, such as the model.
     `schemas` has those of the offered tools by their names. Only a graph's requests have `branches`.
+    `qualified_in` is like `calls_in`, with those names if they have a namespace.
     """
 
     def unknown_in(response: Any) -> list[list[Unknown]]:
-        return [unknown_arguments(call.arguments, schemas.get(call.name)) for call in calls_in(response)]
+        calls = (qualified_in or calls_in)(response)
+        return [unknown_arguments(call.arguments, schemas.get(call.name)) for call in calls]
 
     async def request() -> Any:
         number_calls()
