@@ -426,3 +426,40 @@ async def test_an_injected_argument_of_an_at_most_once_call_pauses_a_run_unless_
     async with deployed({"api_key": "old", "iban": "old"}, {changed: "new"}, body) as run:
         assert "other arguments" in await reason_for_pause(run) if changed == "iban" else await run.result() == []
     caplog.clear()
+
+
+async def test_a_request_does_not_answer_the_failed_call_of_another_customer_with_the_same_id(server, caplog):
+    @langgraph.tool(at_most_once=True)
+    async def pay(who: str) -> None:
+        """Pays."""
+        if errors:
+            raise errors.pop()
+        paid.append(who)
+
+    @flotilla.workflow
+    async def loop() -> None:
+        failures = []
+        for each in ["bob", "ann"]:
+            try:
+                await agent.ainvoke({"messages": [each]})
+            except ConnectionError as error:
+                failures.append(error)
+        if failures:
+            raise failures[0]
+
+    def call(who):
+        return call_of("pay", f'{{"who": "{who}"}}'), "tool_calls"
+
+    agent, errors, paid, done = create_agent(chat(), [pay]), [ConnectionError()], [], ({"content": "done"}, "stop")
+    server.replies = [call("bob"), call("ann"), call("ann again"), done, done]
+    async with asyncio.timeout(30), flotilla.Node([loop], memory=True) as node:
+        run = await node.start(loop)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        while (status := (await run.describe())["status"]) in ("running", "paused"):
+            await (run.resume(accept=True) if status == "paused" else asyncio.sleep(0.01))
+        await run.result()
+    assert paid == ["ann", "ann again", "bob"]
+    assert [each["messages"][0]["content"] for each in server.requests] == ["bob", "ann", "ann", "ann", "bob"]
+    caplog.clear()

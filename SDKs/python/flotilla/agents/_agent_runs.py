@@ -151,6 +151,8 @@ class AgentRun:
         #: The failed steps behind the error that the framework has raised.
         self._causes: list[int] = []
         self._effects: list[_Effect] = outer._effects if outer else []
+        #: The calls of models that it has received or taken up, by their IDs, which some providers reuse.
+        self.calls: dict[str, set[object]] = {}
 
     @property
     def is_ending(self) -> bool:

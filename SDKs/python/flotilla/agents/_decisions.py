@@ -61,6 +61,16 @@ class OpenCall:
     def is_started(self) -> bool:
         return bool(self.decisions) and self.decisions[-1] in _STARTS
 
+    def join(self, run: AgentRun | None) -> None:
+        """Notes that a run means this call by its ID."""
+        if run is not None:
+            run.calls.setdefault(self.call.call_id, set()).add(self)
+
+    def belongs_to(self, run: AgentRun | None) -> bool:
+        """Whether a run's result with this ID answers this call. A run may continue the conversation of another."""
+        is_meant = run is None or self in run.calls.get(self.call.call_id, (self,))
+        return self.owner is run or (self.is_orphan and is_meant)
+
 
 @dataclasses.dataclass
 class Outcome:
@@ -93,6 +103,8 @@ class Decisions:
         run, self.latest_response = owner(), response_id
         entries = [OpenCall(call, digest([response_id, call]), run, has_siblings=len(calls) > 1) for call in calls]
         self._open += entries
+        for each in entries:
+            each.join(run)
         if (innermost := current_agent()) is not None:
             innermost.response_id = response_id
         if run is not None:
@@ -113,6 +125,8 @@ class Decisions:
             key=lambda each: (each.call != call, each.owner is not run, len(each.decisions)),
             default=OpenCall(call, key, run),
         )
+        if entry.is_orphan:
+            entry.join(run)
         starting_call.set(entry)
         origin.set(enclosing_origin() + own_place.get() if entry.key == key else entry.key)
         recorded = await self._fix(entry, wanted, detail)
@@ -146,7 +160,7 @@ class Decisions:
         """
         run, due, keys = owner(), [], []
         for each in list(self._open):
-            if each.call.call_id in answered and (each.owner is run or each.is_orphan):
+            if each.call.call_id in answered and each.belongs_to(run):
                 self._open.remove(each)
                 keys.append(each.key)
                 each.is_answered = True
