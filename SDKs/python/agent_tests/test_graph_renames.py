@@ -2,12 +2,13 @@
 
 import asyncio
 import collections
+import dataclasses
 import operator
 from typing import Annotated, TypedDict
 
 import pydantic
 import pytest
-from langchain_core.messages import ToolMessage
+from langchain_core.messages import AIMessage, ToolMessage
 from langgraph.func import task
 from langgraph.graph import END, START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode, ToolRuntime
@@ -491,4 +492,39 @@ async def test_a_run_pauses_if_a_model_in_a_result_has_a_renamed_field(place, ca
 
     async with deployment(build, "total", "amount") as run:
         assert "total" in await reason_for_pause(run)
+    caplog.clear()
+
+
+@pytest.mark.parametrize("is_model", [False, True])
+@pytest.mark.parametrize("source", ["update", "command", "tool"])
+async def test_a_recorded_state_does_not_reset_a_key_that_a_deploy_has_added(source, is_model, caplog):
+    def schema_with(added):
+        fields = {"messages": (list, None), "reserved": (bool, False)} | dict.fromkeys(added, (str, "USD"))
+        if is_model:
+            return pydantic.create_model("State", __module__=__name__, **fields)
+        schema = dataclasses.make_dataclass("State", [(name, *each) for name, each in fields.items()])
+        schema.__module__ = __name__
+        return schema
+
+    async def body(settings, wait):
+        globals()["State"] = schema = schema_with(settings)
+
+        @flotilla.step
+        def reserve(state):
+            state.reserved = True
+            return Command(update=state) if source == "command" else state
+
+        @tool
+        async def book() -> Command:
+            """Reserves."""
+            return Command(update=schema(messages=[ToolMessage("done", tool_call_id="call")], reserved=True))
+
+        call = AIMessage("", tool_calls=[{"name": "book", "args": {}, "id": "call"}])
+        builder = sequence(schema, lambda state: dict(settings), ToolNode([book]) if source == "tool" else reserve)
+        state = await builder.compile().ainvoke({"messages": [call] if source == "tool" else []})
+        await wait()
+        return [state["reserved"], state.get("currency")]
+
+    async with deployed({}, {"currency": "JPY"}, body) as run:
+        assert await run.result(timeout=30) == [True, "JPY"]
     caplog.clear()

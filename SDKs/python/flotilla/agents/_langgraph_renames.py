@@ -1,9 +1,11 @@
-"""Pauses a run whose records name what a deploy has renamed. LangGraph ignores an unknown key or node."""
+"""Compares the keys and nodes that a record names with those after a deploy. LangGraph ignores unknown ones."""
 
 from collections.abc import Collection, Iterator
+from dataclasses import is_dataclass
 from typing import Any
 
 from langgraph.types import Command, Send
+from pydantic import BaseModel
 
 from .._execution import required
 from ._langgraph_repeats import outer_nodes, running_node
@@ -50,3 +52,20 @@ def check_names(subject: str, names: Collection[str], known: Collection[str]) ->
             f"{subject} names '{name.removeprefix(_PARENT).removeprefix(_NODE)}', which its "
             "graph lacks; that is right if a deploy has removed that key or node, but a renamed one would be lost"
         )
+
+
+def fields_in(commands: object, known: Collection[str]) -> dict[str, list[str]]:
+    """Returns the keys of each update that is a model or a dataclass, by the position of its command."""
+    return {
+        str(place): [key for key, _ in each._update_as_tuples()]
+        for place, each in enumerate(commands_in(commands))
+        if (isinstance(each.update, BaseModel) or is_dataclass(each.update)) and "__root__" not in known
+    }
+
+
+def drop_added_fields(commands: object, fields: dict[str, list[str]]) -> None:
+    """Takes a record of `fields_in`. The default of a field that a deploy has added would overwrite the state."""
+    for place, names in fields.items():
+        update = dict((command := commands_in(commands)[int(place)])._update_as_tuples())
+        if update.keys() - {*names}:
+            object.__setattr__(command, "update", {name: item for name, item in update.items() if name in names})

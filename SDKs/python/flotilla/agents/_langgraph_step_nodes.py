@@ -25,7 +25,7 @@ from ._events import has_large_number
 from ._langgraph_configs import ConfigCopies, discard, is_for_graph
 from ._langgraph_messages import has_references, with_messages, with_named_ids
 from ._langgraph_nodes import refuse_idle_timeout
-from ._langgraph_renames import channels, check_names, names_in, names_of_route
+from ._langgraph_renames import channels, check_names, drop_added_fields, fields_in, names_in, names_of_route
 from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_graphs, running_node
 from ._langgraph_results import dump, load
 from ._langgraph_sends import Branches
@@ -256,11 +256,13 @@ class _NodeCall:
         known = () if self._is_task else self._channels
         names = names_of_route(result, self._router, known) if self._router else names_in(commands, known)
         ids = copies.conversations.named_ids(result)
+        fields = {} if self._is_task else fields_in(commands, known)
         commands, places = copies.with_references(commands)
         recorded = {_KEY: self._place} | _dump(name, commands.update if isinstance(commands, _Update) else commands)
         links = links_in(result, copies.copies, has_references)
         branch = [self._marks, self._input] if self._marks else None
         details = {"edits": edits, "places": places, "ids": ids, "links": links, "names": names, "branch": branch}
+        details["fields"] = fields
         recorded |= {"members": self._names} if edits or links else {}
         return recorded | {key: item for key, item in details.items() if item}
 
@@ -278,7 +280,11 @@ class _NodeCall:
             self._state.merge(name, commands, edits, object(), (config := running_node.get()) and run_of(config))
         result = commands.update if isinstance(commands, _Update) else commands
         result = dict(result) if isinstance(result, SharingUpdate) else result
-        return with_links(result, recorded.get("links", {}), self._state.given, has_references)
+        result = with_links(result, recorded.get("links", {}), self._state.given, has_references)
+        if "fields" not in recorded or self._is_task:
+            return result
+        drop_added_fields(commands := _as_commands(result), recorded["fields"])
+        return commands.update if isinstance(commands, _Update) else commands
 
 
 async def _run_node(bound: Any, node: RunnableCallable, injected: set[str], /, *args: Any, **kwargs: Any) -> Any:

@@ -47,7 +47,7 @@ from ._langgraph_configs import CHECKPOINTER, ConfigCopies, discard, is_for_grap
 from ._langgraph_inputs import inputs_of
 from ._langgraph_messages import conversations, with_messages, with_named_ids
 from ._langgraph_nodes import once
-from ._langgraph_renames import channels, check_names, names_in
+from ._langgraph_renames import channels, check_names, drop_added_fields, fields_in, names_in
 from ._langgraph_repeats import RUNTIME, check_start, direct_call_of, node_of, run_of, running_node
 from ._langgraph_results import class_name, dump, load, shown_of
 from ._langgraph_state_edits import may_edit
@@ -268,6 +268,7 @@ def durable_tool(options: Options, needs_approval: bool, timeout: Duration | Non
                 loaded = with_messages(f"tool '{call.name}'", loaded, places, state.take().bases)
             if edits := outcome.get("edits"):
                 state.merge(f"tool '{call.name}'", loaded, edits, run and (run.task_id, versioned), run)
+            drop_added_fields(loaded, outcome.get("fields", {}))
             return loaded
 
         outer_place, outer_call, place = own_place.get(), direct_call.get(), 0
@@ -411,10 +412,10 @@ async def _call(
         edits = states.check(f"tool '{call.name}'", result)
         arguments.check(result)
         configs.check()
-        names = names_in(commands_in(result), known)
+        names, fields = names_in(commands_in(result), known), fields_in(result, known)
         ids = states.conversations.named_ids(commands_in(result))
         result, places = states.with_references(result)
-        details = {"edits": edits, "places": places, "ids": ids, "names": names}
+        details = {"edits": edits, "places": places, "ids": ids, "names": names, "fields": fields}
         return dump(result) | {name: item for name, item in details.items() if item}
 
     return await call_tool(
