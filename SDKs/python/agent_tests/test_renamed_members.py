@@ -313,3 +313,10 @@ async def test_a_call_is_checked_against_the_tool_of_its_own_namespace(caplog):
         await deploy(run, lambda: settings.update(billing=by_cents))
         assert "'amount'" in await reason_for_pause(run)
     caplog.clear()
+
+
+@pytest.mark.parametrize(("name", "unknown"), [("amount", []), ("cents", ["item.amount"])])
+def test_the_parts_of_a_nullable_schema_add_up(name, unknown):
+    parts = [{"type": "object", "properties": {each: {"type": "integer"}}} for each in ("order", name)]
+    schema = {"properties": {"item": {"anyOf": [{"allOf": parts}, {"type": "null"}]}}}
+    assert [each.path for each in unknown_arguments({"item": {"order": 1, "amount": 5}}, schema)] == unknown

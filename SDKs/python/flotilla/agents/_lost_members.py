@@ -95,11 +95,16 @@ def _variants(schema: Any, root: Any, depth: int = 0) -> Iterator[dict[str, Any]
         yield schema
 
 
-def _is_joined(schema: Any, root: Any) -> bool:
-    """Whether the variants of a schema add up, and are no alternatives."""
-    if isinstance(schema, dict) and isinstance(reference := schema.get("$ref"), str):
-        schema = _target(reference, root)
-    return isinstance(schema, dict) and "allOf" in schema
+def _is_joined(schemas: list[Any], root: Any) -> bool:
+    """Whether some variants of those schemas add up, and are no alternatives."""
+    pending = list(schemas)
+    for schema in itertools.islice(pending, _VARIANTS_MAX):
+        if isinstance(schema, dict):
+            if "allOf" in schema:
+                return True
+            pending += [_target(schema["$ref"], root)] if isinstance(schema.get("$ref"), str) else []
+            pending += [each for key in ("anyOf", "oneOf") for each in schema.get(key) or ()]
+    return False
 
 
 def _fitting(given: dict[str, Any], objects: list[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -129,7 +134,7 @@ def _unknown(given: object, schemas: list[Any], root: Any, path: str) -> Iterato
             yield from _unknown(item, items, root, path)
     objects = [each for each in variants if each.get("type", "object") == "object"]
     if isinstance(given, dict) and objects:
-        objects = objects if any(_is_joined(each, root) for each in schemas) else _fitting(given, objects)
+        objects = objects if _is_joined(schemas, root) else _fitting(given, objects)
         fields = [each.get("properties") for each in objects]
         others = [each["additionalProperties"] for each in objects if each.get("additionalProperties")]
         for key, item in given.items() if None not in fields or others else ():
