@@ -528,3 +528,40 @@ async def test_a_recorded_state_does_not_reset_a_key_that_a_deploy_has_added(sou
     async with deployed({}, {"currency": "JPY"}, body) as run:
         assert await run.result(timeout=30) == [True, "JPY"]
     caplog.clear()
+
+
+class Priced(pydantic.BaseModel, extra="allow"):
+    net: int
+
+    @property
+    def total(self):
+        return self.net * 2
+
+
+@pytest.mark.parametrize("is_tool", [False, True])
+async def test_a_recorded_model_keeps_its_other_updates_if_a_deploy_adds_a_field(is_tool, caplog):
+    async def body(settings, wait):
+        fields = dict.fromkeys(settings, (str, ""))
+        globals()["Quote"] = quote = pydantic.create_model("Quote", __module__=__name__, __base__=Priced, **fields)
+
+        @tool
+        async def book() -> Command:
+            """Books without a message."""
+            return Command(update=quote(net=50))
+
+        node = ToolNode([book]) if is_tool else flotilla.step(lambda state: quote(net=50, tax=7), name="quote")
+        state = await sequence(Order, node).compile().ainvoke({"messages": [call] if is_tool else []})
+        await wait()
+        return [state.get(key) for key in ("net", "total", "tax", "note")]
+
+    class Order(TypedDict):
+        messages: list
+        net: int
+        total: int
+        tax: int
+        note: str
+
+    call = AIMessage("", tool_calls=[{"name": "book", "args": {}, "id": "call"}])
+    async with deployed({}, {"note": ""}, body) as run:
+        assert await run.result(timeout=30) == ([50, None, None, None] if is_tool else [50, 100, 7, None])
+    caplog.clear()

@@ -167,3 +167,40 @@ async def test_an_idle_timeout_is_refused_because_the_heartbeats_of_a_step_do_no
 
     graph = sequence(dict, load, timeout=TimeoutPolicy(idle_timeout=3)).compile()
     assert "idle_timeout" in await refusal_of(lambda _: graph.ainvoke({}))
+
+
+@pytest.mark.parametrize("is_context", [False, True])
+async def test_customers_keep_their_results_in_another_order_if_a_plain_object_has_their_data(is_context):
+    class Shop:
+        def __init__(self, region):
+            self.region = region
+
+    def by_object(state, config: RunnableConfig):
+        return {"name": config["configurable"]["shop"].region}
+
+    def ask(shop):
+        return graph.ainvoke({}, context=shop) if is_context else graph.ainvoke({}, {"configurable": {"shop": shop}})
+
+    async def body(settings, wait):
+        results = await asyncio.gather(*(ask(shops[each]) for each in settings["names"]))
+        await wait()
+        return [each["name"] for each in results]
+
+    shops = {name: Shop(name) for name in ("ann", "bob")}
+    graph = sequence(dict, flotilla.step(by_runtime if is_context else by_object)).compile()
+    async with deployed({"names": ["ann", "bob"]}, {"names": ["bob", "ann"]}, body) as run:
+        assert await run.result(timeout=30) == ["bob", "ann"]
+
+
+async def test_a_summary_gets_the_runtime_and_the_config():
+    def summary(state, runtime, config):
+        seen.append((runtime.context.region, config["configurable"]["shop"]))
+        return "loads"
+
+    @flotilla.step(summary=summary)
+    def load(state, runtime: Runtime, config: RunnableConfig):
+        return {}
+
+    seen, graph = [], sequence(dict, load).compile()
+    await result_of(lambda _: graph.ainvoke({}, {"configurable": {"shop": "tea"}}, context=Customer(region="eu")))
+    assert seen == [("eu", "tea")]

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import is_dataclass
 from typing import Any
 
+from langgraph._internal._fields import get_update_as_tuples
 from langgraph.types import Command, Send
 from pydantic import BaseModel
 
@@ -63,9 +64,15 @@ def fields_in(commands: object, known: Collection[str]) -> dict[str, list[str]]:
     }
 
 
-def drop_added_fields(commands: object, fields: dict[str, list[str]]) -> None:
-    """Takes a record of `fields_in`. The default of a field that a deploy has added would overwrite the state."""
+def drop_added_fields(commands: object, fields: dict[str, list[str]], keys: Collection[str] | None = None) -> None:
+    """Takes a record of `fields_in`. The default of a field that a deploy has added would overwrite the state.
+
+    From an update that was returned without a command, LangGraph reads the graph's `keys`, even those of properties.
+    """
     for place, names in fields.items():
-        update = dict((command := commands_in(commands)[int(place)])._update_as_tuples())
-        if update.keys() - {*names}:
-            object.__setattr__(command, "update", {name: item for name, item in update.items() if name in names})
+        pairs = (command := commands_in(commands)[int(place)])._update_as_tuples()
+        if added := {name for name, _ in pairs}.difference(names):
+            pairs = pairs if keys is None else get_update_as_tuples(command.update, sorted(keys))
+            kept = tuple(each for each in pairs if each[0] not in added)
+            # A `ToolNode` demands a message in a dict, but not in a model or a tuple.
+            object.__setattr__(command, "update", kept if keys is None else dict(kept))

@@ -140,6 +140,7 @@ class _NodeCall:
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
         refuse_idle_timeout()
         # The fingerprint must not have the IDs of the task, which change with its position. An attempt gets copies.
+        injected = {name: each for name, each in kwargs.items() if name in self._injected}
         if "config" in self._injected and kwargs.get("config"):
             self._config, kwargs["config"] = kwargs["config"], data_of(kwargs["config"])
         if "runtime" in self._injected and "runtime" in kwargs:
@@ -148,7 +149,7 @@ class _NodeCall:
             await check_step(self._step.name, is_in_branch=any(size > 1 for size, _ in self._marks))
         await _was_node(self._step.name, self._place, is_one_now=True)
         try:
-            recorded = await self._recording_step()(*args, **kwargs)
+            recorded = await self._recording_step(injected)(*args, **kwargs)
         except (StepFailed, CallFailed) as failure:
             if not isinstance(cause := failure.cause if isinstance(failure, StepFailed) else failure, CallFailed):
                 raise
@@ -183,7 +184,7 @@ class _NodeCall:
                 "a deploy has changed both the input and the order of their calls"
             )
 
-    def _recording_step(self) -> Step[..., Any]:
+    def _recording_step(self, injected: dict[str, Any]) -> Step[..., Any]:
         """Returns a copy that ignores the return annotation, which usually names the whole state."""
 
         def on_thread(*args: Any, **kwargs: Any) -> Any:
@@ -196,6 +197,8 @@ class _NodeCall:
         own = step.options(retry=step._retry and seeing_originals(step._retry))
         own.function = functools.wraps(step.function)(on_loop if step._is_async else on_thread)
         setattr(own.function, _KEY, True)
+        if (summary := step._summary) is not None:
+            own._summary = lambda *args, **kwargs: summary(*args, **kwargs | injected)
         own._result, own._describer = Annotation(on_thread, None), step._describer.at(self._place)
         return own
 
@@ -283,8 +286,9 @@ class _NodeCall:
         result = with_links(result, recorded.get("links", {}), self._state.given, has_references)
         if "fields" not in recorded or self._is_task:
             return result
-        drop_added_fields(commands := _as_commands(result), recorded["fields"])
-        return commands.update if isinstance(commands, _Update) else commands
+        is_bare = isinstance(commands := _as_commands(result), _Update)
+        drop_added_fields(commands, recorded["fields"], self._channels if is_bare else None)
+        return commands.update if is_bare else commands
 
 
 async def _run_node(bound: Any, node: RunnableCallable, injected: set[str], /, *args: Any, **kwargs: Any) -> Any:

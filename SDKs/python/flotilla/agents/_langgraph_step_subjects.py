@@ -12,6 +12,7 @@ from ._members import encoded_members, public_members
 from ._subjects import SECRET, decisive, subject_of
 
 _READERS = frozenset({"get_runtime", "get_config", "ensure_config"})
+_INJECTED = frozenset({"runtime", "config"})
 #: Begin the keys of the metadata that LangChain and LangGraph add.
 _FRAMEWORK = ("langgraph_", "ls_", "lc_", "checkpoint_")
 #: Matches the IDs that a failover changes.
@@ -39,12 +40,19 @@ def owner_of(context: object, config: Any) -> dict[str, str]:
     return {path: ids[path] for path in decisive(ids) if not _MACHINE.search(path)}
 
 
-def named_values(function: Any, context: object, config: Any) -> dict[str, object]:
+def named_values(function: Any, context: object, config: Any, is_node: bool) -> dict[str, object]:
     """Returns the texts and numbers that a function's own source reads. Larger values may be caches."""
     while isinstance(function := inspect.unwrap(function), functools.partial):
         function = function.func
-    if _READERS.isdisjoint(words := _words(code) if (code := getattr(function, "__code__", None)) else frozenset()):
+    if (code := getattr(function, "__code__", None)) is None:
         return {}
-    members = {name: item for name, item in public_members(context).items() if name in words}
-    values = {name: parse(data) for name, data in (data_of(config) | encoded_members(members)).items() if name in words}
+    parameters = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount] if is_node else ()
+    if _READERS.isdisjoint(words := _words(code)) and _INJECTED.isdisjoint(parameters):
+        return {}
+    data = {name: item for name, item in data_of(config).items() if name in words}
+    # A fingerprint has only the class of an object without JSON.
+    objects = {f"{k}.": v for k, v in (config.get("configurable") or {}).items() if k in words and k not in data}
+    for path, holder in (objects | {"": context}).items():
+        data |= encoded_members({path + k: v for k, v in public_members(holder).items() if k in words})
+    values = {name: parse(item) for name, item in data.items()}
     return {name: item for name, item in values.items() if isinstance(item, str | int) and not SECRET.search(name)}

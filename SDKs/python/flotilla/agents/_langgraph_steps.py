@@ -70,7 +70,7 @@ def guard_step(step: Step[..., Any], execution: Execution, args: Any, kwargs: An
         return step._record(execution, args, kwargs)
     context = getattr(config and config["configurable"].get(RUNTIME), "context", None)
     own, owner = step if step._is_transactional else refusing_partial_states(step), owner_of(context, innermost)
-    if subject := [*owner.items(), *named_values(step.function, context, innermost).items()]:
+    if subject := [*owner.items(), *named_values(step.function, context, innermost, is_node(step)).items()]:
         own = own._copy()
         own._describer = step._describer.at(digest(sorted(subject, key=repr)))
     start: StepStart = functools.partial(own._record, execution, args, kwargs)
