@@ -4,7 +4,7 @@ import os
 from dataclasses import dataclass
 from typing import Literal
 
-from pydantic_ai import Agent, AgentRunError, ModelMessagesTypeAdapter
+from pydantic_ai import Agent, ModelMessagesTypeAdapter
 from pydantic_ai.models.openai import OpenAIChatModel
 
 import flotilla
@@ -52,7 +52,10 @@ async def support_chat() -> None:
         result = await agent.run(question, message_history=ModelMessagesTypeAdapter.validate_python(items))
     except flotilla.OutcomeUnknown:
         await shown.emit(Note("failure", "The refund was interrupted. Check your account before you ask again."))
-    except (AgentRunError, flotilla.StepFailed):
+    except flotilla.RunCancelled:
+        raise
+    except Exception:
+        # The error of a tool or a model keeps its own class, and must not end the conversation.
         flotilla.logger.exception("The agent has failed")
         await shown.emit(Note("failure", "The assistant could not finish its answer."))
     else:
