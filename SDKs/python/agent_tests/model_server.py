@@ -32,6 +32,10 @@ class ModelServer(ThreadingHTTPServer):
         self.unfinished = 0
         #: The last bytes of those streams.
         self.tail = b""
+        #: Whether each chunk has the usage so far.
+        self.repeats_usage = False
+        #: Whether each chunk follows a `null` as a keep-alive.
+        self.sends_null = False
         #: The error codes with which the next streams of the Responses API fail.
         self.codes: list[str] = []
         #: The next streamed answer stops after its first word, until the client goes away.
@@ -148,6 +152,8 @@ class _Handler(BaseHTTPRequestHandler):
 
         def send(choice: dict[str, Any], **more: object) -> None:
             chunk = head | more | {"object": "chat.completion.chunk", "choices": [choice]}
+            chunk |= usage if self.server.repeats_usage else {}
+            self.wfile.write(b"data: null\n\n" if self.server.sends_null else b"")
             self.wfile.write(f"data: {json.dumps(chunk)}\n\n".encode())
 
         stalls = self.server.stalls and "content" in reply

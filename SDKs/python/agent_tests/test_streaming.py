@@ -205,3 +205,24 @@ async def test_calls_stay_whole_if_a_server_alternates_them_with_a_new_id_in_eac
         return order
 
     assert await result_of(SHOPS["openai-agents"](find, seek), "hello") == "Done: a, b"
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_null_between_the_chunks_is_ignored(name: str, server: ModelServer) -> None:
+    server.sends_null = True
+    assert await result_of(SHOPS[name](find), "find") == "Done: A1"
+    assert len(server.requests) == 2
+
+
+@pytest.mark.parametrize("name", SHOPS)
+async def test_usage_counts_once_if_each_chunk_has_the_total(name: str, server: ModelServer) -> None:
+    async def tokens(script: str) -> int:
+        if name == "langgraph":
+            return (await model.ainvoke(script)).usage_metadata["total_tokens"]
+        if name == "openai-agents":
+            return (await openai_agents.run(runner, script)).context_wrapper.usage.total_tokens
+        return (await agent.run(script)).usage.total_tokens
+
+    agent, runner, model = typed.shop(), runners.shop(), chat()
+    server.repeats_usage, server.replies = True, [({"content": "one two three"}, "stop")]
+    assert await result_of(tokens, "hello") == 3

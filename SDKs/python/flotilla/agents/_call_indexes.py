@@ -14,6 +14,8 @@ from collections.abc import AsyncGenerator
 from contextvars import ContextVar
 from typing import Any
 
+from ._chunks import regular
+
 _is_in_request = ContextVar("flotilla.is_in_request", default=False)
 
 
@@ -118,7 +120,7 @@ def _install(stream: Any) -> None:
 
     @functools.wraps(read)
     def read_numbered(self: Any) -> Any:
-        return _renumbered(read(self)) if _is_in_request.get() else read(self)
+        return _renumbered(regular(read(self))) if _is_in_request.get() else read(self)
 
     stream.__stream__ = read_numbered
 
