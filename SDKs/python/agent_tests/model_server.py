@@ -32,8 +32,8 @@ class ModelServer(ThreadingHTTPServer):
         self.unfinished = 0
         #: The last bytes of those streams.
         self.tail = b""
-        #: Whether each chunk has the usage so far.
-        self.repeats_usage = False
+        #: Where the usage is repeated: in "each" chunk, or in one more at the "end".
+        self.repeats_usage = ""
         #: Whether each chunk follows a `null` as a keep-alive.
         self.sends_null = False
         #: The error codes with which the next streams of the Responses API fail.
@@ -152,7 +152,7 @@ class _Handler(BaseHTTPRequestHandler):
 
         def send(choice: dict[str, Any], **more: object) -> None:
             chunk = head | more | {"object": "chat.completion.chunk", "choices": [choice]}
-            chunk |= usage if self.server.repeats_usage else {}
+            chunk |= usage if self.server.repeats_usage == "each" else {}
             self.wfile.write(b"data: null\n\n" if self.server.sends_null else b"")
             self.wfile.write(f"data: {json.dumps(chunk)}\n\n".encode())
 
@@ -174,4 +174,7 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(self.server.tail)
             return
         send(end | {"delta": {}}, **usage if request.get("stream_options", {}).get("include_usage") else {})
+        if self.server.repeats_usage == "end":
+            last = head | usage | {"object": "chat.completion.chunk", "choices": []}
+            self.wfile.write(f"data: {json.dumps(last)}\n\n".encode())
         self.wfile.write(b"data: [DONE]\n\n")

@@ -215,7 +215,8 @@ async def test_a_null_between_the_chunks_is_ignored(name: str, server: ModelServ
 
 
 @pytest.mark.parametrize("name", SHOPS)
-async def test_usage_counts_once_if_each_chunk_has_the_total(name: str, server: ModelServer) -> None:
+@pytest.mark.parametrize("place", ["each", "end"])
+async def test_usage_counts_once_if_several_chunks_have_the_total(name: str, place: str, server: ModelServer) -> None:
     async def tokens(script: str) -> int:
         if name == "langgraph":
             return (await model.ainvoke(script)).usage_metadata["total_tokens"]
@@ -224,5 +225,5 @@ async def test_usage_counts_once_if_each_chunk_has_the_total(name: str, server: 
         return (await agent.run(script)).usage.total_tokens
 
     agent, runner, model = typed.shop(), runners.shop(), chat()
-    server.repeats_usage, server.replies = True, [({"content": "one two three"}, "stop")]
+    server.repeats_usage, server.replies = place, [({"content": "one two three"}, "stop")]
     assert await result_of(tokens, "hello") == 3

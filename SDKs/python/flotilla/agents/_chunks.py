@@ -12,10 +12,9 @@ async def regular(chunks: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None
         async for chunk in chunks:
             if chunk is None:
                 continue
-            if getattr(getattr(chunk, "usage", None), "prompt_tokens", None):
-                choices = getattr(chunk, "choices", None) or ()
-                if total is not None or any(not getattr(each, "finish_reason", None) for each in choices):
-                    total, chunk.usage = chunk.model_copy(update={"choices": []}), None
+            has_total = getattr(getattr(chunk, "usage", None), "prompt_tokens", None)
+            if has_total and (total is not None or getattr(chunk, "choices", None)):
+                total, chunk.usage = chunk.model_copy(update={"choices": []}), None
             yield chunk
     if total is not None:
         yield total

@@ -139,8 +139,8 @@ class _NodeCall:
 
     async def run(self, /, *args: Any, **kwargs: Any) -> Any:
         refuse_idle_timeout()
-        # The fingerprint must not have the IDs of the task, which change with its position. An attempt gets copies.
         injected = {name: each for name, each in kwargs.items() if name in self._injected}
+        # The fingerprint must not have the IDs of the task, which change with its position. An attempt gets copies.
         if "config" in self._injected and kwargs.get("config"):
             self._config, kwargs["config"] = kwargs["config"], data_of(kwargs["config"])
         if "runtime" in self._injected and "runtime" in kwargs:
