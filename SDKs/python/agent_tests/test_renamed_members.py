@@ -320,3 +320,9 @@ def test_the_parts_of_a_nullable_schema_add_up(name, unknown):
     parts = [{"type": "object", "properties": {each: {"type": "integer"}}} for each in ("order", name)]
     schema = {"properties": {"item": {"anyOf": [{"allOf": parts}, {"type": "null"}]}}}
     assert [each.path for each in unknown_arguments({"item": {"order": 1, "amount": 5}}, schema)] == unknown
+
+
+@pytest.mark.parametrize("item", [{"prefixItems": {"first": {}}}, {"prefixItems": 1}, {"anyOf": 1}, {"properties": 1}])
+def test_a_malformed_schema_of_a_server_has_no_unknown_arguments(item):
+    for given in [{"amount": 5}], {"amount": 5}:
+        assert unknown_arguments({"item": given}, {"properties": {"item": item}}) == []

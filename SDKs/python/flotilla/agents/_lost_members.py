@@ -150,6 +150,6 @@ def _unknown(given: object, schemas: list[Any], root: Any, path: str) -> Iterato
 
 def unknown_arguments(arguments: object, schema: object) -> list[Unknown]:
     """Returns those that do not fit a JSON schema. An MCP server may send any schema."""
-    with contextlib.suppress(AttributeError, TypeError, RecursionError):
+    with contextlib.suppress(AttributeError, LookupError, TypeError, RecursionError):
         return [*dict.fromkeys(_unknown(arguments, [schema], schema, ""))]
     return []
