@@ -32,7 +32,7 @@ class ModelServer(ThreadingHTTPServer):
         self.unfinished = 0
         #: The last bytes of those streams.
         self.tail = b""
-        #: Where the usage is repeated: in "each" chunk, or in one more at the "end".
+        #: Where the usage is repeated: in "each" chunk, or in one without choices at the "start" or the "end".
         self.repeats_usage = ""
         #: Whether each chunk follows a `null` as a keep-alive.
         self.sends_null = False
@@ -156,11 +156,17 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(b"data: null\n\n" if self.server.sends_null else b"")
             self.wfile.write(f"data: {json.dumps(chunk)}\n\n".encode())
 
+        def repeat_usage(place: str) -> None:
+            if self.server.repeats_usage == place:
+                chunk = head | usage | {"object": "chat.completion.chunk", "choices": []}
+                self.wfile.write(f"data: {json.dumps(chunk)}\n\n".encode())
+
         stalls = self.server.stalls and "content" in reply
         if stalls:
             self.server.stalls, self.server.stalled = False, self.connection
         # The length lets the client tell a lost connection from the end of the answer.
         self._begin(200, "text/event-stream", {"Content-Length": "1000000"} if stalls else {})
+        repeat_usage("start")
         calls = [{"tool_calls": [each]} for each in reply.get("tool_calls", ())]
         for part in [{}] if "content" in reply else calls or [reply]:
             send({"index": 0, "delta": {"role": "assistant"} | part})
@@ -174,7 +180,5 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(self.server.tail)
             return
         send(end | {"delta": {}}, **usage if request.get("stream_options", {}).get("include_usage") else {})
-        if self.server.repeats_usage == "end":
-            last = head | usage | {"object": "chat.completion.chunk", "choices": []}
-            self.wfile.write(f"data: {json.dumps(last)}\n\n".encode())
+        repeat_usage("end")
         self.wfile.write(b"data: [DONE]\n\n")

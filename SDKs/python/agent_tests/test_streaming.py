@@ -215,7 +215,7 @@ async def test_a_null_between_the_chunks_is_ignored(name: str, server: ModelServ
 
 
 @pytest.mark.parametrize("name", SHOPS)
-@pytest.mark.parametrize("place", ["each", "end"])
+@pytest.mark.parametrize("place", ["each", "start", "end"])
 async def test_usage_counts_once_if_several_chunks_have_the_total(name: str, place: str, server: ModelServer) -> None:
     async def tokens(script: str) -> int:
         if name == "langgraph":

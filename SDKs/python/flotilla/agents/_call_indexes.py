@@ -119,14 +119,14 @@ def _install(stream: Any) -> None:
     read = stream.__stream__
 
     @functools.wraps(read)
-    def read_numbered(self: Any) -> Any:
+    def read_mended(self: Any) -> Any:
         return _renumbered(regular(read(self))) if _is_in_request.get() else read(self)
 
-    stream.__stream__ = read_numbered
+    stream.__stream__ = read_mended
 
 
-def number_calls() -> None:
-    """In a model's step: precedes the request."""
+def mend_stream() -> None:
+    """In a model's step: makes the next request's chunks regular, and numbers their calls."""
     _is_in_request.set(True)
     if stream := getattr(sys.modules.get("openai"), "AsyncStream", None):
         _install(stream)

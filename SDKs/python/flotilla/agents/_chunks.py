@@ -12,9 +12,10 @@ async def regular(chunks: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None
         async for chunk in chunks:
             if chunk is None:
                 continue
-            has_total = getattr(getattr(chunk, "usage", None), "prompt_tokens", None)
-            if has_total and (total is not None or getattr(chunk, "choices", None)):
+            if getattr(getattr(chunk, "usage", None), "prompt_tokens", None):
                 total, chunk.usage = chunk.model_copy(update={"choices": []}), None
+                if not getattr(chunk, "choices", None):
+                    continue
             yield chunk
     if total is not None:
         yield total

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 from .._encoding import warn
 from .._execution import required
 from ._agent_runs import enclosing_origin, forget_failures, proceed
-from ._call_indexes import number_calls
+from ._call_indexes import mend_stream
 from ._calls import Body, Options, record
 from ._decisions import decisions
 from ._endings import endings
@@ -104,7 +104,7 @@ async def request_model(
         return [unknown_arguments(call.arguments, schemas.get(call.name)) for call in calls]
 
     async def request() -> Any:
-        number_calls()
+        mend_stream()
         response = well_formed(await _interruptibly(body))
         unknown = sorted({each.path for found in unknown_in(response) for each in found})
         # The ID keeps apart the decisions about equal calls, such as those of a request that a fork repeats.
