@@ -204,3 +204,43 @@ async def test_a_summary_gets_the_runtime_and_the_config():
     seen, graph = [], sequence(dict, load).compile()
     await result_of(lambda _: graph.ainvoke({}, {"configurable": {"shop": "tea"}}, context=Customer(region="eu")))
     assert seen == [("eu", "tea")]
+
+
+class Meter:
+    def __init__(self):
+        self.calls, self.last_id, self.latest = 0, 0, ""
+
+    def count(self):
+        self.last_id += 1
+
+
+def by_assignment(state, config: RunnableConfig):
+    config["configurable"]["meter"].latest += "."
+    return {"receipt": state["name"]}
+
+
+def by_method(state, config: RunnableConfig):
+    config["configurable"]["meter"].count()
+    return {"receipt": config["configurable"]["meter"].last_id and state["name"]}
+
+
+def count_call(meter):
+    meter.calls += 1
+
+
+def by_helper(state, config: RunnableConfig):
+    count_call(config["configurable"]["meter"])
+    return {"receipt": config["configurable"]["meter"].calls and state["name"]}
+
+
+@pytest.mark.parametrize("charge", [by_assignment, by_method, by_helper])
+async def test_customers_keep_their_results_in_another_order_if_their_step_changes_a_shared_object(charge, caplog):
+    async def body(settings, wait):
+        results = await asyncio.gather(*(graph.ainvoke({"name": each}, config) for each in settings["names"]))
+        await wait()
+        return [each["receipt"] for each in results]
+
+    graph, config = sequence(dict, flotilla.step(charge)).compile(), {"configurable": {"meter": Meter()}}
+    async with deployed({"names": ["ann", "bob"]}, {"names": ["bob", "ann"]}, body) as run:
+        assert await run.result(timeout=30) == ["bob", "ann"]
+    caplog.clear()

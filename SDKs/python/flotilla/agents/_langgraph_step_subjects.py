@@ -1,5 +1,6 @@
 """Finds what a step may read from its graph or its chain. Its arguments may be equal for all customers."""
 
+import dis
 import functools
 import inspect
 import re
@@ -8,11 +9,12 @@ from typing import Any
 
 from .._decoding import parse
 from ._langgraph_configs import settings_of
-from ._members import encoded_members, public_members
-from ._subjects import SECRET, decisive, subject_of
+from ._members import encoded_members, is_client, public_members
+from ._subjects import SECRET, decisive, is_id, subject_of
 
 _READERS = frozenset({"get_runtime", "get_config", "ensure_config"})
 _INJECTED = frozenset({"runtime", "config"})
+_CONSTRUCTORS = ("__new__", "__init__", "__post_init__")
 #: Begin the keys of the metadata that LangChain and LangGraph add.
 _FRAMEWORK = ("langgraph_", "ls_", "lc_", "checkpoint_")
 #: Matches the IDs that a failover changes.
@@ -26,6 +28,29 @@ def _words(code: types.CodeType) -> frozenset[str]:
     """Returns the names and the texts in a function's source."""
     inner = [_words(each) for each in code.co_consts if isinstance(each, types.CodeType)]
     return frozenset(code.co_names).union([each for each in code.co_consts if isinstance(each, str)], *inner)
+
+
+@functools.lru_cache(maxsize=1024)
+def _assigned(code: types.CodeType) -> frozenset[str]:
+    """Returns the attributes that a function's source assigns."""
+    inner = [_assigned(each) for each in code.co_consts if isinstance(each, types.CodeType)]
+    return frozenset(each.argval for each in dis.get_instructions(code) if each.opname == "STORE_ATTR").union(*inner)
+
+
+@functools.lru_cache(maxsize=1024)
+def _assigned_by_methods(kind: type) -> frozenset[str]:
+    """Returns the attributes that may change after an object's construction."""
+    members = [item for base in kind.__mro__ for name, item in vars(base).items() if name not in _CONSTRUCTORS]
+    methods = [inspect.unwrap(each) for each in members if inspect.isfunction(each)]
+    return frozenset[str]().union(*(_assigned(each.__code__) for each in methods if inspect.isfunction(each)))
+
+
+def _lasting_members(shared: object, code: types.CodeType) -> dict[str, object]:
+    """Returns those that a step names. A replay does not restore a shared object, so its counters must not count."""
+    kind: type = type(shared)
+    names = _words(code) - _assigned(code) - _assigned_by_methods(kind)
+    members = public_members(shared).items()
+    return {name: item for name, item in members if name in names and (not isinstance(item, int) or is_id(name))}
 
 
 def data_of(config: Any) -> dict[str, bytes]:
@@ -51,8 +76,10 @@ def named_values(function: Any, context: object, config: Any, is_node: bool) -> 
         return {}
     data = {name: item for name, item in data_of(config).items() if name in words}
     # A fingerprint has only the class of an object without JSON.
-    objects = {f"{k}.": v for k, v in (config.get("configurable") or {}).items() if k in words and k not in data}
-    for path, holder in (objects | {"": context}).items():
-        data |= encoded_members({path + k: v for k, v in public_members(holder).items() if k in words})
+    objects = {k: v for k, v in (config.get("configurable") or {}).items() if k in words and k not in data}
+    for key, shared in objects.items():
+        data |= encoded_members({f"{key}.{name}": item for name, item in _lasting_members(shared, code).items()})
+    members = _lasting_members(context, code) if is_client(context) else public_members(context)
+    data |= encoded_members({name: item for name, item in members.items() if name in words})
     values = {name: parse(item) for name, item in data.items()}
     return {name: item for name, item in values.items() if isinstance(item, str | int) and not SECRET.search(name)}

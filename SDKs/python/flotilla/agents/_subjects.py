@@ -40,6 +40,11 @@ def _snake_case(name: str) -> str:
     return _WORD_START.sub("_", name).lower()
 
 
+def is_id(name: str) -> bool:
+    """Whether a member's name suggests that it identifies something."""
+    return bool(_NAME.search(_snake_case(name)))
+
+
 def _ids(path: str, plain: object, depth: int) -> Iterator[tuple[str, object]]:
     if SECRET.search(path) or _PASSING.search(path):
         return
