@@ -66,12 +66,16 @@ def _handlers(bytecode: dis.Bytecode) -> dict[int, int]:
 
 def is_waiting(task: Branch | None) -> bool:
     """Whether another task is suspended in cleanup code."""
-    waiting = task and task.get_coro()
+    return task is not None and depth_of(task) > 0
+
+
+def depth_of(task: Branch) -> int:
+    """Returns how many functions of a suspended task are in cleanup code."""
+    waiting, count = task.get_coro(), 0
     while isinstance(waiting, types.CoroutineType) and waiting.cr_frame is not None:
-        if _is_cleanup(waiting.cr_frame):
-            return True
+        count += _is_cleanup(waiting.cr_frame)
         waiting = waiting.cr_await
-    return False
+    return count
 
 
 def _is_cleanup(frame: types.FrameType) -> bool:

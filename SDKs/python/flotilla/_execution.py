@@ -15,6 +15,7 @@ from . import (
     _error_classes,
     _failures,
     _field_sets,
+    _passed_cancellations,
     _refusals,
     _renames,
     _tracebacks,
@@ -717,6 +718,8 @@ class Execution(WorkflowLoop):
             if self.continuation is not None and branch in self.continuation.callers and self._main is not None:
                 self.continuation.ends_main = True
                 self.cancel_leftovers([self._main])
+        if branch.passed_by and not self._is_silent:
+            _passed_cancellations.pass_back(self, branch)
         if branch is self._main or self._leftovers is not None:
             self._finish(branch)
 

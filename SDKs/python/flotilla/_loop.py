@@ -198,6 +198,8 @@ class Branch(asyncio.Task[Any]):
     owed = 0
     #: The number of cleanup blocks around the call that has delayed it.
     owed_depth = 0
+    #: The tasks that were cancelled while they awaited this one, and have passed that on to it.
+    passed_by: tuple["Branch", ...] = ()
     is_in_call = False
     #: The task that has started this one while it handled the run's cancellation.
     cleaner: "Branch | None" = None
@@ -276,9 +278,15 @@ class Branch(asyncio.Task[Any]):
         self._reason = () if msg is None else (msg,)
         outer, loop.spreads_abort = loop.spreads_abort, self.is_aborted
         try:
+            self._note_passing()
             return super().cancel(msg)
         finally:
             loop.spreads_abort = outer
+
+    def _note_passing(self) -> None:
+        awaited = getattr(self, "_fut_waiter", None)
+        if isinstance(awaited, Branch) and not awaited.done() and self not in awaited.passed_by:
+            awaited.passed_by += (self,)
 
     def _note_source(self, caller: types.FrameType | None, problem: BaseException | None) -> None:
         """Sets `is_aborted`. `problem` is the one for which a group cancels the task."""
@@ -371,6 +379,7 @@ class Branch(asyncio.Task[Any]):
         if self.owed and not self.done():
             self.owed = 0
             super().uncancel()
+            self._note_passing()
             super().cancel(*self._reason)
 
     def raise_owed(self) -> None:
