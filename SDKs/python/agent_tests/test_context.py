@@ -348,6 +348,48 @@ async def test_a_change_of_a_shared_part_that_json_lacks_is_reported(kind, chang
     caplog.clear()
 
 
+@dataclasses.dataclass
+class Allowance:
+    spent: float = 0
+    limit: float = float("inf")
+
+
+class Misprinted(pydantic.BaseModel):
+    spent: float = 0
+
+    @pydantic.field_serializer("spent")
+    def _show(self, spent):
+        raise ValueError("no format")
+
+
+@pytest.mark.parametrize("name", SHOPS)
+@pytest.mark.parametrize(
+    ("kind", "change", "cause"),
+    [
+        (Allowance, lambda allowance: setattr(allowance, "spent", 10), "inf"),
+        (lambda: {"tea": float("inf")}, lambda prices: prices.update(rice=3.0), "inf"),
+        (lambda: {(0, 1): "a"}, lambda cells: cells.update({(0, 1): "b"}), "replay cannot restore"),
+    ],
+)
+async def test_a_change_of_plain_data_without_json_is_refused(name, kind, change, cause):
+    async def act(basket, number):
+        change(basket.client)
+
+    ask = asker(name, act, 1)
+    with pytest.raises(flotilla.RunFailed, match=cause) as raised:
+        await result_of(lambda _: ask(Basket(client=kind())))
+    assert "'client'" in str(raised.value)
+
+
+async def test_the_refusal_of_a_change_has_the_error_of_the_members_serializer():
+    async def act(basket, number):
+        basket.client.spent += 10
+
+    ask = asker("pydantic-ai", act, 1)
+    with pytest.raises(flotilla.RunFailed, match=r"'client'.*no format"):
+        await result_of(lambda _: ask(Basket(client=Misprinted())))
+
+
 async def test_an_unopened_client_may_be_the_context():
     async def act(client, number):
         await client.get("http://shop.invalid")

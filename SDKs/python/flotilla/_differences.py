@@ -24,7 +24,7 @@ Path = tuple[int | str, ...]
 # A type's first value may lack the unstable part, as an empty list does.
 _FIRST_CHECKS = 8
 _CHECK_INTERVAL = 256
-_DATA = (str, bytes, int, float, Decimal, date, time, timedelta, UUID, PurePath)
+SINGLE_VALUES = (str, bytes, int, float, Decimal, date, time, timedelta, UUID, PurePath)
 
 
 @functools.lru_cache(maxsize=2_048)
@@ -57,7 +57,9 @@ def warn_of_member(path: Path, value: object) -> None:
 
 def is_data(part: object) -> bool:
     """Whether something is a single value that may have been drawn, unlike a lock, a flag or a zero."""
-    return (isinstance(part, _DATA) and part is not True and bool(part)) or hasattr(type(part), "get_secret_value")
+    return (isinstance(part, SINGLE_VALUES) and part is not True and bool(part)) or hasattr(
+        type(part), "get_secret_value"
+    )
 
 
 def _unstored(part: Any) -> dict[str, Any]:

@@ -22,7 +22,7 @@ from ._held_objects import check_rows, warn_of_holders
 from ._helpers import rebound, refers_to, release_copies
 from ._members import all_members, assign, encoded_members, is_client, public_members
 from ._merges import MISSING, is_equal
-from ._outlines import exact_data, is_of_application, is_opaque, outline, plain_objects
+from ._outlines import exact_data, is_of_application, is_opaque, is_plain_data, outline, plain_objects
 from ._set_fields import lost_set_fields
 from ._untyped import behaves_alike, from_classes, with_classes
 
@@ -60,6 +60,22 @@ def _unrestorable(path: str) -> Unencodable:
     return _LostAttributeError(
         f"a tool has set {path!r} of its context, which a replay cannot restore; "
         "make it a public field that is not excluded"
+    )
+
+
+def _cause_in(value: object) -> str:
+    """Returns the end of a message, which says why a value has no JSON."""
+    try:
+        encode(value)
+    except Unencodable as cause:
+        return f" ({cause})"
+    return ""
+
+
+def _unrecorded_data(name: str, value: object) -> Unencodable:
+    return Unencodable(
+        f"{name!r} of an agent's context has changed during a tool call, which a replay cannot restore; use values "
+        f"that have JSON, or wrap data that outlive the run in a plain class{_cause_in(value)}"
     )
 
 
@@ -198,7 +214,7 @@ class ContextCopy:
         for helper in self._helpers:
             release_copies(helper, aliases.counterparts(call.aliases) | {id(own): call.context})
         after = call.encoded(members := public_members(own))
-        self._check_unrecorded(members)
+        self._check_unrecorded(members, {k: v for k, v in members.items() if k not in after})
         moves = aliases.moves({name: members[name] for name in after})
         changes, last = {}, _moved_keys(self._given, members) if isinstance(own, dict) else []
         for name in {name: None for name in self._given | members if name not in last} | dict.fromkeys(last):
@@ -215,8 +231,8 @@ class ContextCopy:
         warn_of_holders(own, {name: members[name] for name in changes if name in after}, others, known)
         return changes
 
-    def _check_unrecorded(self, members: dict[Any, Any]) -> None:
-        """Refuses or logs the changes outside the public `members`, and those inside shared ones."""
+    def _check_unrecorded(self, members: dict[Any, Any], shared: dict[Any, Any]) -> None:
+        """Refuses or logs the changes outside the public `members`, and those inside the `shared` ones."""
         nested, attributes = self._aliases.unrecorded_members(), all_members(self._own)
         private = (attributes | nested).items() if self._is_copy else ()
         # A client that is created on first use has no JSON, and may be dropped.
@@ -229,13 +245,14 @@ class ContextCopy:
                 _warn_of_cache(name)
             elif not (is_new and default == nested[name]):
                 raise _unrestorable(name)
-        # This is no error, because the object may be a service that outlives the run.
         for name, data in self._shared_data(nested).items():
             if self._shared.get(name, data) != data:
+                if name in shared and name not in self._call.globals and is_plain_data(shared[name]):
+                    raise _unrecorded_data(name, shared[name])
+                # This is no error, because the object may be a service that outlives the run.
                 warn(
                     f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "
-                    "keep the run's data in public members that encode as JSON, "
-                    "without clients, secrets, NaN or infinity"
+                    "keep the run's data in public members that encode as JSON, without clients or secrets"
                 )
 
     def _has_changed(self, name: str, value: object, encoded: bytes | None) -> bool:
@@ -280,11 +297,7 @@ class ContextCopy:
                 change["isDeclared"] = True
             if encoded is not None and (restorable := self._restorable(name, value, encoded)):
                 return change | {"moves": moves} | restorable
-        remedy = "use values that come back equal from JSON, with classes of a module"
-        try:
-            encode(value)
-        except Unencodable as cause:
-            remedy += f" ({cause})"
+        remedy = f"use values that come back equal from JSON, with classes of a module{_cause_in(value)}"
         remedy = remedy if self._is_copy else "use a dataclass whose fields have JSON, without infinity or NaN"
         remedy = remedy if isinstance(name, str) else "the keys of a context must be strings"
         raise Unencodable(

@@ -20,7 +20,7 @@ from typing import Any
 
 from pydantic import BaseModel, SecretStr
 
-from .._differences import is_data
+from .._differences import SINGLE_VALUES, is_data
 from .._equal_values import SCALARS
 from ._aliases import attributes_of, parts_of
 
@@ -82,6 +82,21 @@ def is_opaque(value: object) -> bool:
     """Whether an outline shows nothing of a value but its class."""
     is_container = isinstance(value, (*_BUFFERS, *_SEQUENCES, dict)) or parts_of(value) is not None
     return not is_container and _leaf(value) is type(value)
+
+
+def is_plain_data(value: object) -> bool:
+    """Whether a value consists of containers and single values, without a client, a secret or a plain object."""
+    pending, seen = [value], set[int]()
+    for part in pending:
+        if id(part) not in seen and not (part is None or isinstance(part, (*SINGLE_VALUES, Enum))):
+            seen.add(id(part))
+            if isinstance(part, _SEQUENCES):
+                pending += part
+            elif (parts := parts_of(part)) is not None:
+                pending += parts.values()
+            else:
+                return False
+    return True
 
 
 def is_of_application(declared: object) -> bool:
