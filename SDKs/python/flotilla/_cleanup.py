@@ -71,7 +71,8 @@ def is_waiting(task: Branch | None) -> bool:
 
 def depth_of(task: Branch) -> int:
     """Returns how many functions of a suspended task are in cleanup code."""
-    waiting, count = task.get_coro(), 0
+    waiting: object = task.get_coro()
+    count = 0
     while isinstance(waiting, types.CoroutineType) and waiting.cr_frame is not None:
         count += _is_cleanup(waiting.cr_frame)
         waiting = waiting.cr_await
