@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import dataclasses
+import types
 import uuid
 
 import pytest
@@ -233,14 +234,51 @@ def by_helper(state, config: RunnableConfig):
     return {"receipt": config["configurable"]["meter"].calls and state["name"]}
 
 
-@pytest.mark.parametrize("charge", [by_assignment, by_method, by_helper])
-async def test_customers_keep_their_results_in_another_order_if_their_step_changes_a_shared_object(charge, caplog):
+METER = Meter()
+
+
+@pytest.mark.parametrize(("charge", "meter"), [(by_assignment, Meter()), (by_method, Meter()), (by_helper, METER)])
+async def test_customers_keep_their_results_in_another_order_if_their_step_changes_a_shared_object(charge, meter):
     async def body(settings, wait):
         results = await asyncio.gather(*(graph.ainvoke({"name": each}, config) for each in settings["names"]))
         await wait()
         return [each["receipt"] for each in results]
 
-    graph, config = sequence(dict, flotilla.step(charge)).compile(), {"configurable": {"meter": Meter()}}
+    graph, config = sequence(dict, flotilla.step(charge)).compile(), {"configurable": {"meter": meter}}
     async with deployed({"names": ["ann", "bob"]}, {"names": ["bob", "ann"]}, body) as run:
         assert await run.result(timeout=30) == ["bob", "ann"]
-    caplog.clear()
+
+
+class Branch:
+    def __init__(self, number):
+        self.number, self.region, self.street = number, f"region {number}", f"street {number}"
+
+    def move(self, street):
+        self.street = street
+
+
+def by_copy(state, config: RunnableConfig):
+    row = types.SimpleNamespace()
+    row.region = config["configurable"]["branch"].region
+    return {"name": row.region}
+
+
+def by_street(state, config: RunnableConfig):
+    return {"name": config["configurable"]["branch"].street}
+
+
+def by_number(state, config: RunnableConfig):
+    return {"name": str(config["configurable"]["branch"].number)}
+
+
+@pytest.mark.parametrize("read", [by_copy, by_street, by_number])
+async def test_any_member_that_a_step_only_reads_tells_the_objects_of_customers_apart(read):
+    async def body(settings, wait):
+        configs = [{"configurable": {"branch": Branch(each)}} for each in settings["numbers"]]
+        results = await asyncio.gather(*(graph.ainvoke({}, each) for each in configs))
+        await wait()
+        return [each["name"][-1] for each in results]
+
+    graph = sequence(dict, flotilla.step(read)).compile()
+    async with deployed({"numbers": [1, 2]}, {"numbers": [2, 1]}, body) as run:
+        assert await run.result(timeout=30) == ["2", "1"]
