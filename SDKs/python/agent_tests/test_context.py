@@ -381,6 +381,51 @@ async def test_a_change_of_plain_data_without_json_is_refused(name, kind, change
     assert "'client'" in str(raised.value)
 
 
+@pytest.mark.parametrize("name", SHOPS)
+async def test_a_tool_that_only_reads_plain_data_without_json_is_not_blamed_for_a_change(name, caplog):
+    async def by_deps(runtime):
+        events.append("started")
+        await until_noted("changed")
+        return str(runtime.deps.client["eu", "tea"])
+
+    async def by_context(runtime):
+        events.append("started")
+        await until_noted("changed")
+        return str(runtime.context.client["eu", "tea"])
+
+    @flotilla.step
+    async def until_noted(event: str) -> None:
+        while event not in events:
+            await asyncio.sleep(0.01)
+
+    async def shop(_):
+        agent = asyncio.create_task(ask(basket := Basket(client={("eu", "tea"): 1})))
+        await until_noted("started")
+        basket.client["eu", "tea"] += 1
+        events.append("changed")
+        await agent
+        return basket.client["eu", "tea"]
+
+    events, ask = collections.UserList(), asker_of(name, [by_deps if name == "pydantic-ai" else by_context])
+    assert await result_of(shop) == 2
+    caplog.clear()
+
+
+async def test_plain_data_without_json_may_refer_to_a_recorded_member(caplog):
+    async def act(basket, number):
+        basket.items.append("tea")
+
+    async def shop(_):
+        basket = Basket()
+        basket.client = {("eu", "tea"): basket.items}
+        await ask(basket)
+        return basket.client["eu", "tea"]
+
+    ask = asker("pydantic-ai", act, 1)
+    assert await result_of(shop) == ["tea"]
+    caplog.clear()
+
+
 async def test_the_refusal_of_a_change_has_the_error_of_the_members_serializer():
     async def act(basket, number):
         basket.client.spent += 10

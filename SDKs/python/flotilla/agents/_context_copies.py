@@ -15,9 +15,10 @@ from .._differences import walk
 from .._encoding import encode, warn
 from .._equal_values import SCALARS, lost_behaviour
 from ..errors import Unencodable, WrongState
-from ._aliases import Aliases, attributes_of, containers_of
+from ._aliases import Aliases, attributes_of, containers_by_id, containers_of, is_mutable
 from ._bases import relative_to
 from ._context import Changes, decoded, own_context, own_set_fields, reading_context
+from ._context_locks import access
 from ._held_objects import check_rows, warn_of_holders
 from ._helpers import rebound, refers_to, release_copies
 from ._members import all_members, assign, encoded_members, is_client, public_members
@@ -247,13 +248,20 @@ class ContextCopy:
                 raise _unrestorable(name)
         for name, data in self._shared_data(nested).items():
             if self._shared.get(name, data) != data:
-                if name in shared and name not in self._call.globals and is_plain_data(shared[name]):
+                if name in shared and self._is_own_data(name, shared[name]):
                     raise _unrecorded_data(name, shared[name])
                 # This is no error, because the object may be a service that outlives the run.
                 warn(
                     f"{name} of an agent's context has changed during a tool call, and a replay will lack that; "
                     "keep the run's data in public members that encode as JSON, without clients or secrets"
                 )
+
+    def _is_own_data(self, name: str, value: object) -> bool:
+        """Whether a change of a shared member is likely the tool's, and missing from its record."""
+        if access.get() in (None, "reads") or name in self._call.globals or not is_plain_data(value):
+            return False
+        recorded = self._aliases.identities() | self._call.aliases.identities()
+        return not any(id(each) in recorded and is_mutable(each) for each in containers_by_id(value).values())
 
     def _has_changed(self, name: str, value: object, encoded: bytes | None) -> bool:
         if encoded is None or name not in self._before:

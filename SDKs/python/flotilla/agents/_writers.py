@@ -25,7 +25,7 @@ from ._context_locks import Access
 from ._helpers import refers_to
 from ._members import all_members, encoded_members, is_client, public_members
 from ._merges import MISSING
-from ._outlines import is_of_application
+from ._outlines import is_of_application, is_plain_data
 from ._shared_locks import Lock
 from ._sources import (
     attribute_of,
@@ -106,9 +106,9 @@ class _Search:
         self.used = set[object]()
 
     def _is_shared(self, member: object) -> bool:
-        """A tool gets no copy of a context's member without JSON, but does of such a container in a graph's state."""
+        """Whether a member counts as a client. A tool gets a copy of any container in a graph's state."""
         is_copied = self.holders is not _HOLDERS and parts_of(member) is not None
-        return not is_copied and not encoded_members({"": member})
+        return not is_copied and not encoded_members({"": member}) and not is_plain_data(member)
 
     def is_own(self, declared: object) -> bool:
         """Whether a function is the application's. Frameworks are too large to search."""
@@ -362,11 +362,12 @@ class _Body:
 
 def _can_change(context: object) -> bool:
     members = public_members(context)
-    recorded = {name: members[name] for name in encoded_members(members)}
+    encoded = encoded_members(members)
+    data = {name: item for name, item in members.items() if name in encoded or is_plain_data(item)}
     has_defaults = parts_of(context) is None and is_of_application(type(context))
     is_blank = type(context) is types.SimpleNamespace and not all_members(context)
-    is_open = is_mutable(context) and (recorded or isinstance(context, dict) or has_defaults or is_blank)
-    return bool(is_open) or not all(map(_is_immutable, recorded.values()))
+    is_open = is_mutable(context) and (data or isinstance(context, dict) or has_defaults or is_blank)
+    return bool(is_open) or not all(map(_is_immutable, data.values()))
 
 
 def access_of(function: object, context: object) -> Access:
