@@ -133,6 +133,9 @@ class Execution(WorkflowLoop):
         #: By the number of a task, the latest exception that has told it of the run's cancellation.
         self._cancellations: dict[int, BaseException] = {}
         self._is_silent = False
+        #: The tasks that delay a cancellation which is passed back to them, and those that have got one.
+        self.delays: dict[Branch, _passed_cancellations.Delay] = {}
+        self.delayed_tasks: list[Branch] = []
         #: What the application was handling when this turn began, and what a signal has raised since.
         self._outer_error: BaseException | None = None
         self._interrupt: BaseException | None = None
@@ -161,7 +164,9 @@ class Execution(WorkflowLoop):
             raise self._interrupt
         if self._refused:
             self._log_refusals()
-        if self.is_held and (self._ready or self.conditions or self.cleaning or (self._grace and self._grace.held)):
+        if self.is_held and (
+            self._ready or self.conditions or self.cleaning or self.delayed_tasks or (self._grace and self._grace.held)
+        ):
             self.host.output.append(frames.pack(frames.IDLE, execution=self.number, options=_HELD))
         else:
             self.host.output.append(self._idle)
@@ -527,6 +532,8 @@ class Execution(WorkflowLoop):
         return self.grace().hold_cancellations(tasks)
 
     def release_interruptions(self) -> None:
+        if self.delayed_tasks:
+            _passed_cancellations.end_delays(self)
         while self._grace is not None and self._grace.held and not self._ready and not self.is_over:
             if not self._grace.release():
                 break

@@ -198,8 +198,8 @@ class Branch(asyncio.Task[Any]):
     owed = 0
     #: The number of cleanup blocks around the call that has delayed it.
     owed_depth = 0
-    #: The tasks that were cancelled while they awaited this one, and have passed that on to it.
-    passed_by: tuple["Branch", ...] = ()
+    #: The tasks that were cancelled while they awaited this one, with their `cancelling()` after the first time.
+    passed_by: dict["Branch", int] | None = None
     is_in_call = False
     #: The task that has started this one while it handled the run's cancellation.
     cleaner: "Branch | None" = None
@@ -285,8 +285,9 @@ class Branch(asyncio.Task[Any]):
 
     def _note_passing(self) -> None:
         awaited = getattr(self, "_fut_waiter", None)
-        if isinstance(awaited, Branch) and not awaited.done() and self not in awaited.passed_by:
-            awaited.passed_by += (self,)
+        if isinstance(awaited, Branch) and not awaited.done():
+            awaited.passed_by = awaited.passed_by or {}
+            awaited.passed_by.setdefault(self, self.cancelling() + 1)
 
     def _note_source(self, caller: types.FrameType | None, problem: BaseException | None) -> None:
         """Sets `is_aborted`. `problem` is the one for which a group cancels the task."""

@@ -1,6 +1,7 @@
 """A task is cancelled while it awaits another, whose step returns in spite of that."""
 
 import asyncio
+import threading
 import time
 
 import pytest
@@ -88,6 +89,31 @@ async def test_the_awaiting_task_gets_the_result_and_then_the_cancellation(cause
 
 async def has(effects, *wanted):
     return not set(wanted).isdisjoint(effects)
+
+
+@pytest.mark.parametrize("depth", [0, 2])
+async def test_an_outer_timeout_holds_if_an_inner_one_has_expired_first(depth):
+    @flotilla.step
+    def prepare() -> None:
+        assert release.wait(20)
+
+    @flotilla.workflow
+    async def order() -> None:
+        async with asyncio.timeout(0.2) as outer:
+            asyncio.create_task(finish_after(outer))  # noqa: RUF006
+            async with asyncio.timeout(0.1):
+                await through(depth, prepare)
+            await note("charged")
+
+    async def finish_after(limit):
+        await flotilla.condition(limit.expired)
+        await flotilla.step(lambda: release.set(), name="release")()
+
+    release, (_, note) = threading.Event(), shop(effects := [])
+    async with node_with(order) as node:
+        with pytest.raises(flotilla.RunFailed, match="TimeoutError"):
+            await (await node.start(order)).result(timeout=30)
+    assert effects == []
 
 
 async def test_a_task_continues_after_one_that_it_has_cancelled_itself():

@@ -10,7 +10,8 @@ from typing import Any
 from langgraph.errors import NodeTimeoutError
 from langgraph.pregel import _retry
 
-from .._execution import in_workflow, running
+from .._execution import in_workflow, required, running
+from .._passed_cancellations import delaying
 from ._agent_runs import ends_agent
 from ._endings import endings
 from ._langgraph_nodes import has_idle_timeout
@@ -30,7 +31,7 @@ def run_attempts(task: Any, *args: Any, **kwargs: Any) -> Any:
         outer = _task.get()
         _task.set(task)
         try:
-            return await _run(task, *args, **kwargs)
+            return await _run_to_writes(task, *args, **kwargs)
         except Exception as problem:
             if (execution := running()) and not execution.is_over and not ends_agent(problem):
                 # The failure of a sibling cancels this task, which would hide its own error.
@@ -44,6 +45,18 @@ def run_attempts(task: Any, *args: Any, **kwargs: Any) -> Any:
         return _run(task, *args, **kwargs)
     caller = asyncio.current_task()
     return run()
+
+
+async def _run_to_writes(task: Any, *args: Any, **kwargs: Any) -> Any:
+    """A cancelled node writes the result of its step and its route, or a resumption would repeat that step."""
+    with delaying(required("a node")) as delay:
+        try:
+            return await _run(task, *args, **kwargs)
+        except asyncio.CancelledError:
+            if delay.is_cut_short:
+                # LangGraph would take the node for finished, and never follow its route.
+                task.writes.clear()
+            raise
 
 
 async def _note_failure(problem: Exception | None) -> None:
