@@ -156,6 +156,31 @@ def test_a_failed_step_is_forked_and_retried(node: BlockingNode, page: Browser) 
     assert not page.texts(".row [data-status=failed]")
 
 
+def test_the_dialog_of_a_fork_lists_the_finished_steps_that_will_run_again(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.transfer, id="transfer")
+    eventually(lambda: run.describe()["status"] == "failed")
+    visit(page, "transfer")
+    page.sees("check", "h2")
+    page.click("Fork from here")
+    page.sees("at most once", "dialog")
+    assert page.texts("dialog li") == ["wire", "release"]
+    page.click("Close")
+
+
+def test_an_open_dialog_does_not_retry_a_later_failure(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.failed_tool, id="failed twice")
+    first = eventually(lambda: run.describe().get("finishedAt"))
+    page.evaluate("location.hash = '#/run/failed%20twice'")
+    page.sees("failed twice", "h1")
+    page.click("Retry")
+    run.retry()
+    second = eventually(lambda: (time := run.describe().get("finishedAt")) != first and time)
+    page.click("Retry", "dialog button")
+    page.sees("The run has changed", ".answer")
+    page.click("Close")
+    assert run.describe()["finishedAt"] == second
+
+
 def test_a_fork_begins_in_the_execution_that_the_viewer_has_chosen(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.chat, 1, id="chat")
     eventually(lambda: run.describe()["waits"])

@@ -11,6 +11,7 @@ more = flotilla.Signal("more", int)
 approval = flotilla.Signal("approval", str)
 limit = flotilla.Update("limit", int, int)
 deployed = {"step": "pack", "card": "declined"}
+declined = asyncio.Event()
 
 
 @flotilla.step
@@ -169,5 +170,28 @@ async def failed_tool() -> None:
         raise LookupError("no card") from None
 
 
+@flotilla.workflow
+async def transfer() -> None:
+    @flotilla.step(at_most_once=True)
+    async def wire() -> None:
+        await declined.wait()
+
+    @flotilla.step
+    async def check() -> None:
+        raise ValueError("the account is unknown")
+
+    @flotilla.step
+    async def release() -> None:
+        declined.set()
+
+    await echo("kept")
+    wiring = asyncio.create_task(wire())
+    try:
+        await check()
+    finally:
+        await release()
+        await wiring
+
+
 WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown, chat, review]
-WORKFLOWS += [refunds, paid_refunds, withdrawal, handled_refund, long_talk, failed_tool]
+WORKFLOWS += [refunds, paid_refunds, withdrawal, handled_refund, long_talk, failed_tool, transfer]

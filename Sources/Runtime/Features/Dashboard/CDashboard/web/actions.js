@@ -2,14 +2,16 @@
 
 import { ask, get, may, object, path, query } from "./api.js";
 import { offer } from "./dialogs.js";
-import { button, capital, runLink, text } from "./parts.js";
+import { h } from "./dom.js";
+import { button, capital, plural, runLink, text } from "./parts.js";
+import { shortName } from "./rows.js";
 
 const [isOpen, isOwned] = [(run) => !run.finishedAt, (run) => ["running", "parked"].includes(run.status)];
 
 /// By their names in the API.
 const controls = {
   pause: [isOwned, "Pauses the run until it is resumed. A step that is running now may then run again."],
-  resume: [(run) => run.status === "paused", "Resumes the run after its last recorded step."],
+  resume: [(run) => run.status === "paused", "Resumes the run after its last recorded step. If the code still differs from the history, the run pauses again."],
   cancel: [isOpen, "Requests cancellation. The workflow is notified, and may compensate its earlier steps."],
   terminate: [isOpen, "Terminates the run immediately. The workflow is not notified, and nothing is compensated."],
   retry: [(run) => run.status === "failed", "Retries the run from the step that failed, even one that is at most once and may have had its effect. Earlier results are kept."],
@@ -28,6 +30,14 @@ export async function current(run) {
   return now;
 }
 
+/// Another operator may have answered the failure or the pause that a dialog is about, and the run may have met another.
+async function checkUnchanged(run) {
+  const now = await current(run);
+  if (["execution", "finishedAt", "reason"].some((key) => now[key] !== run[key])) {
+    throw new Error("The run has changed. Close this, and look at it again.");
+  }
+}
+
 /// A dialog that is confirmed again after a lost response sends the same ID.
 const newID = (prefix) => `${prefix}-${crypto.getRandomValues(new BigUint64Array(1))[0].toString(36)}`;
 
@@ -42,20 +52,22 @@ export const acceptButton = (run, effect) => may("POST /v1/workflows/{id}/resume
   says: [effect, " The run continues with the deployed code, including differences that are not reported yet. This cannot be undone."],
   verb: "Accept and resume",
   async run() {
-    if ((await current(run)).reason !== run.reason) throw new Error("The run has changed. Close this, and look at it again.");
+    await checkUnchanged(run);
     const { id, status } = await ask("POST", path("workflows", run.id, "resume"), { body: object({ accept: "true" }) });
     return `${id} is ${status}.`;
   },
 }));
 
+const continues = (verb) => ["resume", "retry"].includes(verb);
+
 const control = (run, verb, says) => offer({
   title: `${capital(verb)} ${run.id}`,
   says,
-  fields: ["resume", "retry"].includes(verb) ? [] : [{ name: "reason", label: "Reason", hint: "It is shown with the run." }],
+  fields: continues(verb) ? [] : [{ name: "reason", label: "Reason", hint: "It is shown with the run." }],
   verb: verb === "cancel" ? "Cancel the run" : capital(verb),
   async run({ reason }) {
     const body = reason ? object({ reason: JSON.stringify(reason) }) : undefined;
-    await current(run);
+    await (continues(verb) ? checkUnchanged : current)(run);
     const { id, status } = await ask("POST", path("workflows", run.id, verb), { body });
     return verb === "cancel" && status === "running" ? `Requested cancellation of ${id}.` : `${id} is ${status}.`;
   },
@@ -100,11 +112,26 @@ async function lastTold(run, kind) {
 }
 
 /// A button, for those who may.
-export const forkFrom = (run, event) => may("POST /v1/workflows/{id}/fork") && button("Fork from here", () => fork(run, event));
+export const forkFrom = (view, row) => may("POST /v1/workflows/{id}/fork") && button("Fork from here", () => fork(view.history.run, row, laterSteps(view, row)));
 
-const fork = (run, event, generated = newID("fork")) => offer({
-  title: `Fork ${run.id} from ${event.name}${event.occurrence ? ` #${event.occurrence}` : ""}`,
-  says: `Starts a new run from this run's history before '${event.name}'. This run is unchanged.`,
+const label = ({ name, occurrence }) => `${shortName(name)}${occurrence ? ` #${occurrence}` : ""}`;
+const laterStepsMax = 10;
+
+/// A fork cuts the history where its step has ended. A slower parallel step is dropped too, although its row is above.
+function laterSteps({ rows, history }, { event }) {
+  const steps = rows.filter((row) => row.kind === "step" && row.event?.index > event?.index && !row.failure);
+  const more = steps.length - laterStepsMax;
+  return steps.length > 0 && h("div", null,
+    h("p", null, `The fork lacks ${history.isWhole ? "" : "at least "}${plural(steps.length, "finished step")} besides that one:`),
+    h("ul", null,
+      steps.slice(0, laterStepsMax).map((row) => h("li", null, h("bdi", null, label(row)))),
+      more > 0 && h("li.quiet", null, `and ${more.toLocaleString()} more`)));
+}
+
+const fork = (run, event, shows, generated = newID("fork")) => offer({
+  title: `Fork ${run.id} from ${label(event)}`,
+  says: `Starts a new run with the steps that had ended before '${label(event)}'. All others run again, even parallel ones and those that are at most once. This run is unchanged.`,
+  shows,
   fields: [{ name: "id", label: "ID of the new run", hint: "Leave it empty to generate an ID." }],
   verb: "Fork",
   async run({ id }) {

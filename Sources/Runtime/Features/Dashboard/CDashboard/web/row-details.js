@@ -44,7 +44,7 @@ export function details(row, view, failure, child) {
         ["Sender", event?.sender?.[0] !== "~" && event?.sender],
         ["Principal", event?.principal],
       ]),
-      h("div.buttons", null, failure && !row.isMessage && controlButton(run, "retry"), isStep && (event || failure) && forkFrom(run, row))),
+      h("div.buttons", null, failure && !row.isMessage && controlButton(run, "retry"), isStep && (event || failure) && forkFrom(view, row))),
   ];
 }
 

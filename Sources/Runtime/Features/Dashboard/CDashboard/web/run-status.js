@@ -22,7 +22,7 @@ function failed(run, view) {
   return h("div.waits.critical", null,
     h("h2", null, step ? ["Error in step ", h("bdi", null, step.name)] : "Error"),
     h("p.cause", null, failureText(run.failure)),
-    h("div.buttons", null, controlButton(run, "retry"), step && [forkFrom(run, step), button("Show the step", () => view.reveal(step))]));
+    h("div.buttons", null, controlButton(run, "retry"), step && [forkFrom(view, step), button("Show the step", () => view.reveal(step))]));
 }
 
 function paused(run) {
