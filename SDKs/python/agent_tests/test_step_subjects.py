@@ -212,6 +212,9 @@ class Meter:
         self.calls, self.last_id, self.latest = 0, 0, ""
 
     def count(self):
+        self._advance()
+
+    def _advance(self):
         self.last_id += 1
 
 
@@ -234,27 +237,27 @@ def by_helper(state, config: RunnableConfig):
     return {"receipt": config["configurable"]["meter"].calls and state["name"]}
 
 
-METER = Meter()
+def by_alias(state, config: RunnableConfig):
+    meter = config["configurable"]["meter"]
+    config["configurable"]["meter"].latest += "."
+    return {"receipt": meter.latest and state["name"]}
 
 
-@pytest.mark.parametrize(("charge", "meter"), [(by_assignment, Meter()), (by_method, Meter()), (by_helper, METER)])
-async def test_customers_keep_their_results_in_another_order_if_their_step_changes_a_shared_object(charge, meter):
+@pytest.mark.parametrize("charge", [by_assignment, by_method, by_helper, by_alias])
+async def test_customers_keep_their_results_in_another_order_if_their_step_changes_a_shared_object(charge):
     async def body(settings, wait):
         results = await asyncio.gather(*(graph.ainvoke({"name": each}, config) for each in settings["names"]))
         await wait()
         return [each["receipt"] for each in results]
 
-    graph, config = sequence(dict, flotilla.step(charge)).compile(), {"configurable": {"meter": meter}}
+    graph, config = sequence(dict, flotilla.step(charge)).compile(), {"configurable": {"meter": Meter()}}
     async with deployed({"names": ["ann", "bob"]}, {"names": ["bob", "ann"]}, body) as run:
         assert await run.result(timeout=30) == ["bob", "ann"]
 
 
 class Branch:
     def __init__(self, number):
-        self.number, self.region, self.street = number, f"region {number}", f"street {number}"
-
-    def move(self, street):
-        self.street = street
+        self.id, self.region = number, f"region {number}"
 
 
 def by_copy(state, config: RunnableConfig):
@@ -263,16 +266,12 @@ def by_copy(state, config: RunnableConfig):
     return {"name": row.region}
 
 
-def by_street(state, config: RunnableConfig):
-    return {"name": config["configurable"]["branch"].street}
+def by_id(state, config: RunnableConfig):
+    return {"name": str(config["configurable"]["branch"].id)}
 
 
-def by_number(state, config: RunnableConfig):
-    return {"name": str(config["configurable"]["branch"].number)}
-
-
-@pytest.mark.parametrize("read", [by_copy, by_street, by_number])
-async def test_any_member_that_a_step_only_reads_tells_the_objects_of_customers_apart(read):
+@pytest.mark.parametrize("read", [by_copy, by_id])
+async def test_a_text_or_an_id_that_a_step_only_reads_tells_the_objects_of_customers_apart(read):
     async def body(settings, wait):
         configs = [{"configurable": {"branch": Branch(each)}} for each in settings["numbers"]]
         results = await asyncio.gather(*(graph.ainvoke({}, each) for each in configs))

@@ -63,11 +63,6 @@ def _variables(context: object) -> dict[int, object]:
     return local(("globals", type(context).__module__.partition(".")[0]), find)
 
 
-def is_global(value: object) -> bool:
-    """Whether an object is a variable of the application's modules."""
-    return id(value) in _variables(value)
-
-
 def global_members(context: object, members: dict[Any, Any]) -> dict[Any, Any]:
     """Returns the containers that are variables of the application's modules."""
     return {name: item for name, item in members.items() if _is_changeable(item) and id(item) in _variables(context)}

@@ -1,17 +1,16 @@
 """Finds what a step may read from its graph or its chain. Its arguments may be equal for all customers."""
 
-import ast
+import dis
 import functools
 import inspect
+import itertools
 import re
 import types
 from typing import Any
 
 from .._decoding import parse
-from ._globals import is_global
 from ._langgraph_configs import settings_of
 from ._members import encoded_members, is_client, public_members
-from ._sources import source_of
 from ._subjects import SECRET, decisive, is_id, subject_of
 
 _READERS = frozenset({"get_runtime", "get_config", "ensure_config"})
@@ -34,35 +33,44 @@ def _words(code: types.CodeType) -> frozenset[str]:
 
 @functools.lru_cache(maxsize=1024)
 def _assigned(code: types.CodeType) -> frozenset[str]:
-    """Returns the attributes that a function assigns, unless it also reads them from another object."""
-    nodes = [each for each in source_of(code).parents if isinstance(each, ast.Attribute)]
-    stored, loaded = (
-        {(ast.dump(each.value), each.attr) for each in nodes if isinstance(each.ctx, kind)}
-        for kind in (ast.Store, ast.Load)
-    )
-    return frozenset(name for _, name in stored) - {name for _, name in loaded - stored}
+    """Returns the attributes that a function's source assigns."""
+    inner = [_assigned(each) for each in code.co_consts if isinstance(each, types.CodeType)]
+    return frozenset(each.argval for each in dis.get_instructions(code) if each.opname == "STORE_ATTR").union(*inner)
+
+
+def _variable_in(instruction: dis.Instruction) -> str | None:
+    """Returns the local variable that an instruction loads last. From Python 3.13 on, one may name two."""
+    if "LOAD_FAST" not in instruction.opname:
+        return None
+    return str(instruction.argval[-1] if isinstance(instruction.argval, tuple) else instruction.argval)
 
 
 @functools.lru_cache(maxsize=1024)
-def _assigned_by_methods(kind: type, names: frozenset[str] | None) -> frozenset[str]:
-    """Returns the attributes that the named methods assign, or that any but a constructor does."""
-    members = [
-        inspect.unwrap(item)
-        for base in kind.__mro__
-        for name, item in vars(base).items()
-        if inspect.isfunction(item) and (name not in _CONSTRUCTORS if names is None else name in names)
-    ]
-    return frozenset[str]().union(*(_assigned(each.__code__) for each in members if inspect.isfunction(each)))
+def _copied(code: types.CodeType) -> frozenset[str]:
+    """Returns the attributes that a function reads from one object, and assigns only to another in a variable."""
+    pairs = [*itertools.pairwise(dis.get_instructions(code))]
+    stored, loaded = (
+        {(_variable_in(owner), each.argval) for owner, each in pairs if each.opname == operation}
+        for operation in ("STORE_ATTR", "LOAD_ATTR")
+    )
+    changed = {name for variable, name in stored if variable is None}
+    return frozenset({name for _, name in stored} & {name for _, name in loaded - stored} - changed)
+
+
+@functools.lru_cache(maxsize=1024)
+def _assigned_by_methods(kind: type) -> frozenset[str]:
+    """Returns the attributes that may change after an object's construction."""
+    members = [item for base in kind.__mro__ for name, item in vars(base).items() if name not in _CONSTRUCTORS]
+    methods = [inspect.unwrap(each) for each in members if inspect.isfunction(each)]
+    return frozenset[str]().union(*(_assigned(each.__code__) for each in methods if inspect.isfunction(each)))
 
 
 def _lasting_members(shared: object, code: types.CodeType) -> dict[str, object]:
     """Returns those that a step names. A replay does not restore a shared object, so its counters must not count."""
     kind: type = type(shared)
-    # Other runs and other steps use a service too.
-    is_service = is_client(shared) or is_global(shared)
-    names = _words(code) - _assigned(code) - _assigned_by_methods(kind, None if is_service else _words(code))
-    members = {name: item for name, item in public_members(shared).items() if name in names}
-    return {name: item for name, item in members.items() if not (is_service and isinstance(item, int)) or is_id(name)}
+    names = _words(code) - (_assigned(code) - _copied(code)) - _assigned_by_methods(kind)
+    members = public_members(shared).items()
+    return {name: item for name, item in members if name in names and (not isinstance(item, int) or is_id(name))}
 
 
 def data_of(config: Any) -> dict[str, bytes]:
