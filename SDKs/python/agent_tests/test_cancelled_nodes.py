@@ -61,7 +61,7 @@ async def until_charging(effects):
     await started()
 
 
-async def resumed_after_timeout(builder, effects):
+async def resumed_after_timeout(builder, effects, streams_events=False):
     @flotilla.step
     def note() -> None:
         effects.append("timeout")
@@ -75,7 +75,10 @@ async def resumed_after_timeout(builder, effects):
         try:
             async with asyncio.timeout(None) as limit:
                 asyncio.create_task(expire(limit))  # noqa: RUF006
-                await graph.ainvoke({"log": []}, config)
+                if streams_events:
+                    _ = [each async for each in graph.astream_events({"log": []}, config)]
+                else:
+                    await graph.ainvoke({"log": []}, config)
         except TimeoutError:
             await note()
         return (await graph.ainvoke(None, config))["log"]
@@ -98,6 +101,25 @@ async def test_a_router_that_waits_is_cancelled_and_its_node_runs_again(is_paral
     builder = order_graph(effects := [], "waiting router", is_parallel)
     assert await resumed_after_timeout(builder, effects) == ["charge", "ship"]
     assert effects == ["charge", "timeout", "charge", "ship"]
+
+
+async def test_a_parallel_node_keeps_its_route_in_a_stream_of_events():
+    builder = order_graph(effects := [], "router", is_parallel=True)
+    assert await resumed_after_timeout(builder, effects, streams_events=True) == ["charge", "ship"]
+
+
+async def test_a_parallel_node_that_is_cancelled_in_its_router_does_not_lose_its_route():
+    @flotilla.step
+    async def route(state):
+        effects.append("route")
+        await asyncio.sleep(0 if "timeout" in effects else 9_999)
+        return "ship"
+
+    effects, builder = [], StateGraph(Order)
+    for name in "pack", "other", "ship":
+        builder.add_node(name, lambda state, name=name: {"log": [name]})
+    builder.add_edge(START, "pack").add_edge(START, "other").add_conditional_edges("pack", route)
+    assert await resumed_after_timeout(builder, effects) == ["other", "pack", "ship"]
 
 
 async def test_a_failing_sibling_stops_a_subgraph():

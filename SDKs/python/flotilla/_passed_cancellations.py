@@ -28,8 +28,6 @@ class Delay:
 
     #: The `owed` and the `owed_depth` that the task has yet to get.
     owed: tuple[int, int] | None = None
-    #: Whether the task has got them before the end of that work.
-    is_cut_short: bool = False
 
 
 def _owe(execution: "Execution", task: Branch, count: int, depth: int) -> None:
@@ -64,15 +62,15 @@ def pass_back(execution: "Execution", ended: Branch) -> None:
 
 
 @contextlib.contextmanager
-def delaying(execution: "Execution") -> Iterator[Delay]:
+def delaying(execution: "Execution") -> Iterator[None]:
     """Holds back what is passed back to the running task, until the block ends or all tasks wait."""
     task = asyncio.current_task(execution)
     if not isinstance(task, Branch) or task in execution.delays:
-        yield Delay()
+        yield
         return
     delay = execution.delays[task] = Delay()
     try:
-        yield delay
+        yield
     except asyncio.CancelledError:
         delay.owed = None
         raise
@@ -88,4 +86,4 @@ def end_delays(execution: "Execution") -> None:
     for task in tasks:
         if (delay := execution.delays.get(task)) is not None and delay.owed is not None:
             _owe(execution, task, *delay.owed)
-            delay.owed, delay.is_cut_short = None, True
+            delay.owed = None

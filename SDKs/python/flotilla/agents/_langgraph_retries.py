@@ -7,8 +7,10 @@ import sys
 from contextvars import ContextVar
 from typing import Any
 
+from langgraph._internal._constants import RESUME
 from langgraph.errors import NodeTimeoutError
 from langgraph.pregel import _retry
+from langgraph.pregel._write import ChannelWrite
 
 from .._execution import in_workflow, required, running
 from .._passed_cancellations import delaying
@@ -49,13 +51,15 @@ def run_attempts(task: Any, *args: Any, **kwargs: Any) -> Any:
 
 async def _run_to_writes(task: Any, *args: Any, **kwargs: Any) -> Any:
     """A cancelled node writes the result of its step and its route, or a resumption would repeat that step."""
-    with delaying(required("a node")) as delay:
+    with delaying(required("a node")):
         try:
             return await _run(task, *args, **kwargs)
         except asyncio.CancelledError:
-            if delay.is_cut_short:
-                # LangGraph would take the node for finished, and never follow its route.
+            if not all(isinstance(each, ChannelWrite) for each in task.writers):
+                # It has a router. LangGraph would take its update for its end, and never follow the route.
+                answers = [each for each in task.writes if each[0] == RESUME]
                 task.writes.clear()
+                task.writes.extend(answers)
             raise
 
 
