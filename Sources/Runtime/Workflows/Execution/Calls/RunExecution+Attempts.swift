@@ -34,7 +34,7 @@ extension RunExecution {
         let tried = recorded.attempts[step]
         let first = Int(tried?.effort.attempt ?? 0) + 1
         if call.runs == .atMostOnce, hasBegun(attempt: first, at: step) {
-            let unknown = Self.unknownOutcome(of: step, "had begun when its process stopped or was lost")
+            let unknown = Self.unknownOutcome(of: step, "had begun when it was interrupted or its process was lost")
             let reply = try await end(step, with: failure(unknown, StepEffort(attempt: UInt32(clamping: first)), nil))
             return (reply, nil)
         }

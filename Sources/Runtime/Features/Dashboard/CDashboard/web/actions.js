@@ -119,7 +119,9 @@ const laterStepsMax = 10;
 
 /// A fork cuts the history where its step has ended. A slower parallel step is dropped too, although its row is above.
 function laterSteps({ rows, history }, { event }) {
-  const steps = rows.filter((row) => row.kind === "step" && row.event?.index > event?.index && !row.failure);
+  // A step with a shortened name only emits an agent's event.
+  const isWork = ({ kind, name, failure }) => kind === "step" && !failure && shortName(name) === name;
+  const steps = rows.filter((row) => row.event?.index > event?.index && isWork(row));
   const more = steps.length - laterStepsMax;
   return steps.length > 0 && h("div", null,
     h("p", null, `The fork lacks ${history.isWhole ? "" : "at least "}${plural(steps.length, "finished step")} besides that one:`),
