@@ -12,7 +12,9 @@ from zoneinfo import ZoneInfo
 import pydantic
 import pytest
 from langchain_core.documents import Document
+from langchain_core.messages import HumanMessage
 from langgraph.func import task
+from langgraph.graph import add_messages
 from langgraph.types import Command, Send
 from pydantic_core import to_jsonable_python
 
@@ -293,3 +295,35 @@ async def test_an_edit_of_a_sent_object_is_refused_if_its_record_would_differ(va
     graph = fan_out(flotilla.step(work), lambda: [{"tries": 0}])
     with pytest.raises(flotilla.RunFailed, match="change a copy"):
         await result_of(lambda _: graph.compile().ainvoke({}))
+
+
+class Notes(TypedDict):
+    log: Annotated[list, operator.add]
+    messages: Annotated[list, add_messages]
+    drafts: list
+
+
+@pytest.mark.parametrize(
+    ("start", "update", "lacking"),
+    [
+        (["log"], lambda state: state, "log"),
+        (["messages", "drafts"], lambda state: {"drafts": state["drafts"], "messages": []}, "messages"),
+        (["messages", "drafts"], lambda state: {"drafts": state["drafts"], "messages": state["drafts"]}, None),
+    ],
+)
+async def test_an_edit_of_a_message_reaches_each_list_that_holds_it_or_is_refused(start, update, lacking):
+    @flotilla.step
+    def redact(state):
+        state[start[-1]][-1].content = "redacted"
+        return update(state)
+
+    async def texts(_):
+        message = HumanMessage("secret", id="1")
+        state = await sequence(Notes, redact).compile().ainvoke({key: [message] for key in start})
+        return [each.content for key in start for each in state[key]]
+
+    if lacking is None:
+        assert await result_of(texts) == ["redacted", "redacted"]
+    else:
+        with pytest.raises(flotilla.RunFailed, match=f"message of '{lacking}'"):
+            await result_of(texts)

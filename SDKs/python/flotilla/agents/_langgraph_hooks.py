@@ -253,6 +253,7 @@ async def _leave_node(config: Any) -> None:
 
 async def _invoke_node(self: RunnableSeq, input: Any, config: Any = None, **kwargs: Any) -> Any:
     with _in_node(config, input):
+        await _langgraph_versions.check_node(config)
         result = await _invoke(self, input, config, **kwargs)
         await _leave_node(config)
         return result
@@ -262,6 +263,7 @@ async def _stream_node(self: RunnableSeq, input: Any, config: Any = None, **kwar
     inner: Any = _stream(self, input, config, **kwargs)
     with _in_node(config, input):
         async with contextlib.aclosing(inner):
+            await _langgraph_versions.check_node(config)
             async for part in inner:
                 yield part
         await _leave_node(config)

@@ -105,6 +105,7 @@ class Conversations:
 
     def __init__(self, given: dict[str, Any]) -> None:
         self._lists = [(each, [*each]) for state in given.values() for each in conversations(state).values()]
+        self._keys = [key for state in given.values() for key in conversations(state)]
         self._texts = {id(each): text_of(each) for _, messages in self._lists for each in messages}
         self._places = _places_in(groups := _groups(given))
         #: A deploy may edit a system prompt, so its text does not count.
@@ -113,6 +114,11 @@ class Conversations:
     def are_moved(self) -> bool:
         """Whether a list has lost a message, or has one in another place."""
         return any([*map(id, after[: len(before)])] != [*map(id, before)] for after, before in self._lists)
+
+    def edited(self) -> Iterator[tuple[object, BaseMessage]]:
+        """Yields each message that has changed in place, with the key of each list that had it."""
+        for key, (_, before) in zip(self._keys, self._lists, strict=True):
+            yield from ((key, each) for each in before if _is_message(each) and text_of(each) != self._texts[id(each)])
 
     def are_carried(self, caller: str, result: object) -> bool:
         """Whether a result has each change that the tool has made in place."""

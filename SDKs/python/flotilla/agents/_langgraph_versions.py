@@ -4,23 +4,19 @@ The engine takes a renamed step for a new one, and a plain step's record does no
 """
 
 import dataclasses
-import functools
-import inspect
 import itertools
-import typing
 import weakref
 from collections.abc import Iterator
 from typing import Any
 
-from langgraph._internal._runnable import RunnableCallable
 from langgraph.pregel import Pregel, _write
 from langgraph.types import Command, Send
 
 from .._execution import in_workflow, required
-from .._steps import Step
 from ._decisions import decisions
+from ._langgraph_node_kinds import called_steps, step_name
 from ._langgraph_renames import check_names
-from ._langgraph_repeats import running_graphs
+from ._langgraph_repeats import running_graphs, running_node
 from ._replay import digest, is_undone, local, retried_failures
 
 
@@ -30,20 +26,11 @@ def routers_of(graph: Any) -> Iterator[Any]:
         yield from branches.values()
 
 
-def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
-    """Returns that of a node, a router or a task, with the arguments that the application has bound."""
-    function: Any = runnable.func or runnable.afunc
-    bound = function if isinstance(function, functools.partial) else functools.partial(function)
-    if isinstance(inspect.getattr_static(type(bound.func), "__call__", None), Step):
-        return functools.partial(typing.cast(Any, bound.func).__call__, *bound.args, **bound.keywords)
-    return bound
-
-
 def _steps_of(graph: Any) -> Iterator[str]:
     """Also yields those of its subgraphs, because a deploy may move a step as it renames it."""
     for each in [*(node.bound for node in graph.nodes.values()), *(router.path for router in routers_of(graph))]:
-        if isinstance(each, RunnableCallable) and isinstance(step := bound_function(each).func, Step):
-            yield step.name
+        if (name := step_name(each)) is not None:
+            yield name
     for node in graph.nodes.values():
         for subgraph in node.subgraphs:
             yield from _steps_of(subgraph) if isinstance(subgraph, Pregel) else ()
@@ -57,15 +44,25 @@ class _Shape:
     nodes: list[str]
     keys: list[str]
     steps: list[str]
+    #: The step of each node that is one, and the steps that the source of each other `async` node names.
+    step_nodes: dict[str, str] = dataclasses.field(default_factory=dict)
+    callers: dict[str, list[str]] = dataclasses.field(default_factory=dict)
 
     @classmethod
     def of(cls, graph: Any) -> "_Shape":
+        nodes = {name: graph.nodes[name].bound for name in sorted(graph.nodes) if not name.startswith("__")}
         return cls(
             graph.get_name(),
-            sorted(each for each in graph.nodes if not each.startswith("__")),
+            [*nodes],
             sorted(getattr(getattr(graph, "builder", None), "channels", ())),
             sorted({*_steps_of(graph)}),
+            {node: step for node, each in nodes.items() if (step := step_name(each)) is not None},
+            {node: steps for node, each in nodes.items() if (steps := called_steps(each)) is not None},
         )
+
+    def replaces(self, node: str, step: str | None) -> bool:
+        """Whether a node may make calls of its own, and that of a step from another version is not among them."""
+        return step is not None and node in self.callers and step not in (*self.callers[node], *self.steps)
 
     def resembles(self, other: "_Shape") -> bool:
         """Graphs have no IDs, and a deploy may put another one at the same position."""
@@ -113,6 +110,22 @@ class _Version:
     def has_step(self, name: str) -> bool:
         return name in self._shape.steps
 
+    async def check_node(self, node: str) -> None:
+        own, fixed = self._shape, decisions().fixed
+        for former in self._formers or ():
+            if own.replaces(node, step := former.step_nodes.get(node)):
+                change, has_run = "is no step any more", await fixed(former.key_of(step), False, 0) is True
+            elif former.replaces(node, own.step_nodes.get(node)):
+                key = f"converted node:{digest([own, node])}"
+                change, has_run = "has become a step", await fixed(key, required("a node").is_replaying, 0)
+            else:
+                continue
+            if has_run:
+                required("a node").doubt(
+                    f"node '{node}' {change} since this run reached it, so it would repeat its recorded work; "
+                    "keep the former node for open runs with flotilla.patched"
+                )
+
     async def check_step(self, name: str, is_in_branch: bool) -> None:
         fixed = decisions().fixed
         if is_in_branch and not self._has_branches:
@@ -155,6 +168,12 @@ async def note_graph() -> None:
         known, shape = _by_shape(), _Shape.of(graph)
         _versions()[graph] = version = known.setdefault(repr(shape), _Version(shape, len(known)))
         await version.find_formers()
+
+
+async def check_node(config: Any) -> None:
+    """Precedes each run of a node."""
+    if (version := _running()) is not None and config is not None and running_node.get() is config:
+        await version.check_node((config.get("metadata") or {}).get("langgraph_node", ""))
 
 
 async def check_step(name: str, *, is_in_branch: bool) -> None:

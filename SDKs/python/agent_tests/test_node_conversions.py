@@ -1,0 +1,119 @@
+"""A deploy turns a node into a step, or the reverse."""
+
+import asyncio
+import collections
+
+import pytest
+
+import flotilla
+from flotilla.langgraph import tool
+from shops import deployed, reason_for_pause
+from test_step_nodes import nothing, sequence
+
+pytestmark = pytest.mark.flotilla
+
+
+def nodes(effects):
+    @tool
+    def mail() -> None:
+        """Mails."""
+        effects.append("mail")
+
+    @flotilla.step
+    def send() -> None:
+        effects.append("mail")
+
+    @flotilla.step
+    def notify(state):
+        effects.append("mail")
+        return {}
+
+    async def with_tool(state):
+        await mail.ainvoke({})
+        return {}
+
+    async def with_other_step(state):
+        await send()
+        return {}
+
+    async def with_same_step(state):
+        return await notify(state)
+
+    return {
+        "tool": with_tool,
+        "step with tool": flotilla.step(with_tool),
+        "other step": with_other_step,
+        "subgraph": sequence(dict, with_tool).compile(),
+        "same step": with_same_step,
+        "step": notify,
+        "pure": lambda state: {},
+    }
+
+
+def converted(before, after, effects):
+    async def body(settings, wait):
+        await sequence(dict, nothing, known[settings["node"]]).compile().ainvoke({})
+        await wait()
+        return []
+
+    known = nodes(effects)
+    return deployed({"node": before}, {"node": after}, body)
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [("tool", "step with tool"), ("step with tool", "tool"), ("step", "other step"), ("subgraph", "step")],
+)
+async def test_a_run_pauses_before_the_node_repeats_its_work(before, after, caplog):
+    async with converted(before, after, effects := []) as run:
+        assert "node '1'" in await reason_for_pause(run)
+        assert effects == ["mail"]
+        await run.resume(accept=True)
+        await run.result(timeout=30)
+    assert effects == ["mail", "mail"]
+    caplog.clear()
+
+
+@pytest.mark.parametrize(
+    ("before", "after"), [("same step", "step"), ("step", "same step"), ("pure", "step"), ("step", "pure")]
+)
+async def test_a_run_continues_if_nothing_can_repeat(before, after, caplog):
+    async with converted(before, after, effects := []) as run:
+        await run.result(timeout=30)
+    assert effects == ["mail"]
+    caplog.clear()
+
+
+async def test_a_run_that_has_yet_to_reach_the_node_continues():
+    async def body(settings, wait):
+        async def first(state):
+            await wait()
+            return {}
+
+        await sequence(dict, first, known[settings["node"]]).compile().ainvoke({})
+        return []
+
+    known = nodes(effects := [])
+    async with deployed({"node": "tool"}, {"node": "step with tool"}, body) as run:
+        await run.result(timeout=30)
+    assert effects == ["mail"]
+
+
+@pytest.mark.parametrize("follows_step", [False, True])
+async def test_a_node_whose_io_was_refused_may_become_a_step(follows_step, caplog):
+    async def load(state):
+        return {"done": await asyncio.to_thread(bool, 1)}
+
+    @flotilla.workflow
+    async def flow() -> dict:
+        first = flotilla.step(lambda state: {}, name="first") if follows_step else nothing
+        return await sequence(dict, first, versions[-1]).compile().ainvoke({})
+
+    versions = collections.UserList([load])
+    async with flotilla.Node([flow], memory=True) as node:
+        run = await node.start(flow)
+        assert "threads" in await reason_for_pause(run)
+        versions.append(flotilla.step(load))
+        await run.resume()
+        assert await run.result(timeout=10) == {"done": True}
+    caplog.clear()
