@@ -1,6 +1,7 @@
 """What a fork or a retried run keeps of its history."""
 
 import asyncio
+import time
 
 import pytest
 
@@ -373,6 +374,32 @@ async def test_such_a_fork_restarts_nested_timeouts_and_repeats_no_earlier_work(
         is_broken = False
         await (await run.fork("ship")).result(timeout=10)
     assert effects == ["pack", "ship"]
+
+
+async def test_a_fork_restarts_a_timeout_that_has_expired_while_its_step_ran_to_its_end():
+    @flotilla.step
+    def pack() -> None:
+        effects.append("pack")
+        while is_slow and not flotilla.current_step().is_cancelled:
+            time.sleep(0.01)
+
+    @flotilla.step
+    def ship() -> None:
+        effects.append("ship")
+
+    @flotilla.workflow
+    async def shipping() -> None:
+        async with asyncio.timeout(2):
+            await pack()
+            await ship()
+
+    effects, is_slow = [], True
+    async with flotilla.Node([shipping], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(shipping)).result()
+        is_slow = False
+        await (await run.fork("pack")).result(timeout=10)
+    assert effects == ["pack", "pack", "ship"]
 
 
 async def test_such_a_fork_warns_of_a_step_that_a_saga_has_undone():

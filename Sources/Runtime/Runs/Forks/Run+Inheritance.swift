@@ -54,22 +54,30 @@ extension Run {
     /// Returns when the timeout that cancelled a step has expired. A fork from that step must not inherit the expiry.
     /// - Returns: nil if something else has happened since, which a fork from that time would lose or repeat.
     func expiry(thatCancelled step: StepKey, _ archive: ForkArchive?) -> Int64? {
-        guard let own = attempts[step], own.nextAt == nil, own.failure.type == WorkflowFailure.cancelledStep.type
-        else { return nil }
+        let cancellation = WorkflowFailure.cancelledStep.type
         // The record of a running step's start comes about a second late.
         func start(_ tried: StepAttempts) -> Int64 { min(tried.startedAt, tried.failedAt &- tried.effort.duration) }
-        var (expiries, latest) = ([Int64](), max(start(own), archive?.lastStepAt(before: own.failedAt) ?? .min))
-        func note(_ time: Int64?) { if let time, time < own.failedAt { latest = max(latest, time) } }
+        let own: (start: Int64, end: Int64)
+        if let result = steps[step] {
+            // A step may ignore its cancellation, as a thread does.
+            own = (result.recordedAt &- result.effort.duration, result.recordedAt)
+        } else if let tried = attempts[step], tried.nextAt == nil, tried.failure.type == cancellation {
+            own = (start(tried), tried.failedAt)
+        } else {
+            return nil
+        }
+        var (expiries, latest) = ([Int64](), max(own.start, archive?.lastStepAt(before: own.end) ?? .min))
+        func note(_ time: Int64?) { if let time, time < own.end { latest = max(latest, time) } }
         timers.visit { key, timer in
             guard Timer.isTimeout(timer.fingerprint, name: key.name) else { return note(timer.firedAt) }
-            if let time = timer.firedAt, time <= own.failedAt { expiries.append(time) }
+            if let time = timer.firedAt, time <= own.end { expiries.append(time) }
         }
         steps.visit { if RecordKey(.step, $0).isEffectOrSignal { note($1.recordedAt) } }
         attempts.visit { key, other in
             guard key != step, RecordKey(.step, key).isEffect, other.failure != .cancelledStep else { return }
             // An at-most-once step beside it must not run again, even if its interruption was recorded later.
-            let wasInterrupted = other.failure.type == own.failure.type && start(other) < own.failedAt
-            note(wasInterrupted ? min(other.failedAt, own.failedAt &- 1) : other.failedAt)
+            let wasInterrupted = other.failure.type == cancellation && start(other) < own.end
+            note(wasInterrupted ? min(other.failedAt, own.end &- 1) : other.failedAt)
         }
         messages?.messages.visit { _, message in
             note(message.takenAt)
