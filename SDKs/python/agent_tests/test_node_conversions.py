@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import functools
 
 import pytest
 
@@ -39,7 +40,24 @@ def nodes(effects):
     async def with_same_step(state):
         return await notify(state)
 
+    @functools.wraps(notify)
+    async def decorated(state):
+        return await notify(state)
+
+    class Service:
+        tell = staticmethod(notify)
+
+        async def __call__(self, state):
+            return await self.tell(state)
+
+    async def with_service(state):
+        return await service.tell(state)
+
+    service = Service()
     return {
+        "decorated": decorated,
+        "service": with_service,
+        "object": service,
         "tool": with_tool,
         "step with tool": flotilla.step(with_tool),
         "other step": with_other_step,
@@ -50,10 +68,12 @@ def nodes(effects):
     }
 
 
-def converted(before, after, effects):
+def converted(before, after, effects, later_visits=0):
     async def body(settings, wait):
         await sequence(dict, nothing, known[settings["node"]]).compile().ainvoke({})
         await wait()
+        for _ in range(later_visits):
+            await sequence(dict, nothing, known[settings["node"]]).compile().ainvoke({})
         return []
 
     known = nodes(effects)
@@ -64,21 +84,20 @@ def converted(before, after, effects):
     ("before", "after"),
     [("tool", "step with tool"), ("step with tool", "tool"), ("step", "other step"), ("subgraph", "step")],
 )
-async def test_a_run_pauses_before_the_node_repeats_its_work(before, after, caplog):
-    async with converted(before, after, effects := []) as run:
+async def test_a_run_pauses_once_before_the_node_repeats_its_work(before, after, caplog):
+    async with converted(before, after, effects := [], later_visits=2) as run:
         assert "node '1'" in await reason_for_pause(run)
         assert effects == ["mail"]
         await run.resume(accept=True)
         await run.result(timeout=30)
-    assert effects == ["mail", "mail"]
+    assert effects == ["mail"] * 4
     caplog.clear()
 
 
-@pytest.mark.parametrize(
-    ("before", "after"), [("same step", "step"), ("step", "same step"), ("pure", "step"), ("step", "pure")]
-)
-async def test_a_run_continues_if_nothing_can_repeat(before, after, caplog):
-    async with converted(before, after, effects := []) as run:
+@pytest.mark.parametrize("is_reversed", [False, True])
+@pytest.mark.parametrize("other", ["same step", "decorated", "service", "object", "pure"])
+async def test_a_run_continues_if_nothing_can_repeat(other, is_reversed, caplog):
+    async with converted(*((other, "step") if is_reversed else ("step", other)), effects := []) as run:
         await run.result(timeout=30)
     assert effects == ["mail"]
     caplog.clear()
@@ -115,5 +134,45 @@ async def test_a_node_whose_io_was_refused_may_become_a_step(follows_step, caplo
         assert "threads" in await reason_for_pause(run)
         versions.append(flotilla.step(load))
         await run.resume()
-        assert await run.result(timeout=10) == {"done": True}
+        assert await run.result(timeout=30) == {"done": True}
+    caplog.clear()
+
+
+@pytest.mark.parametrize(("before", "after"), [("tool", "step with tool"), ("step with tool", "tool")])
+async def test_a_run_pauses_if_the_node_has_made_its_last_record(before, after, caplog):
+    @flotilla.workflow
+    async def flow() -> None:
+        await sequence(dict, known[versions[-1]]).compile().ainvoke({})
+        await flotilla.Signal("go", None).receive()
+
+    known, versions = nodes(effects := []), collections.UserList([before])
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        run = await node.start(flow)
+        while not any(each["name"] == "go" for each in (await run.describe())["waits"]):
+            await asyncio.sleep(0.01)
+        await run.pause()
+        versions.append(after)
+        await run.resume()
+        assert "node '0'" in await reason_for_pause(run)
+    assert effects == ["mail"]
+    caplog.clear()
+
+
+async def test_a_step_that_has_failed_may_become_a_plain_node_for_the_retry(caplog):
+    async def load(state):
+        if len(versions) == 1:
+            raise ValueError("down")
+        return {"done": True}
+
+    @flotilla.workflow
+    async def flow() -> dict:
+        return await sequence(dict, versions[-1]).compile().ainvoke({})
+
+    versions = collections.UserList([flotilla.step(load)])
+    async with flotilla.Node([flow], memory=True) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(flow)).result()
+        versions.append(load)
+        await run.retry()
+        assert await run.result(timeout=30) == {"done": True}
     caplog.clear()

@@ -14,7 +14,7 @@ import pytest
 from langchain_core.documents import Document
 from langchain_core.messages import HumanMessage
 from langgraph.func import task
-from langgraph.graph import add_messages
+from langgraph.graph import START, StateGraph, add_messages
 from langgraph.types import Command, Send
 from pydantic_core import to_jsonable_python
 
@@ -327,3 +327,17 @@ async def test_an_edit_of_a_message_reaches_each_list_that_holds_it_or_is_refuse
     else:
         with pytest.raises(flotilla.RunFailed, match=f"message of '{lacking}'"):
             await result_of(texts)
+
+
+async def test_a_step_may_edit_a_message_that_only_its_send_holds():
+    @flotilla.step
+    def work(state):
+        state["messages"][0].content = "trimmed"
+        return {"messages": state["messages"]}
+
+    async def texts(_):
+        builder = StateGraph(Notes).add_node(work)
+        builder.add_conditional_edges(START, lambda state: [Send("work", {"messages": [HumanMessage(" trimmed ")]})])
+        return [each.content for each in (await builder.compile().ainvoke({"messages": ["earlier"]}))["messages"]]
+
+    assert await result_of(texts) == ["earlier", "trimmed"]

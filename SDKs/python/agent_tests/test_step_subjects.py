@@ -258,6 +258,10 @@ async def test_customers_keep_their_results_in_another_order_if_their_step_chang
 class Branch:
     def __init__(self, number):
         self.id, self.region = number, f"region {number}"
+        self.log_in(number)
+
+    def log_in(self, number):
+        self.user_id = f"user {number}"
 
 
 def by_copy(state, config: RunnableConfig):
@@ -270,7 +274,11 @@ def by_id(state, config: RunnableConfig):
     return {"name": str(config["configurable"]["branch"].id)}
 
 
-@pytest.mark.parametrize("read", [by_copy, by_id])
+def by_user(state, config: RunnableConfig):
+    return {"name": config["configurable"]["branch"].user_id}
+
+
+@pytest.mark.parametrize("read", [by_copy, by_id, by_user])
 async def test_a_text_or_an_id_that_a_step_only_reads_tells_the_objects_of_customers_apart(read):
     async def body(settings, wait):
         configs = [{"configurable": {"branch": Branch(each)}} for each in settings["numbers"]]

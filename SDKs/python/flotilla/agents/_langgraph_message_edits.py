@@ -2,14 +2,13 @@
 
 import contextlib
 import copy
-from collections.abc import Iterable
 from typing import Any
 
 from langchain_core.messages import BaseMessage, RemoveMessage
 from langgraph.types import Command, Overwrite
 
 from ..errors import WrongState
-from ._langgraph_messages import replaced, text_of
+from ._langgraph_messages import Conversations, conversations, replaced, text_of
 
 
 def _messages_in(value: object) -> list[BaseMessage]:
@@ -27,14 +26,17 @@ def _appends(reducer: Any, message: BaseMessage) -> bool:
 
 
 def check_edited_messages(
-    step: str, edited: Iterable[tuple[Any, BaseMessage]], commands: list[Command[Any]], reducers: dict[str, Any]
+    step: str, state: object, copies: Conversations, commands: list[Command[Any]], config: Any
 ) -> None:
-    """Refuses an edit after which a channel would keep the former message."""
-    for key, message in edited:
-        if key not in reducers:
+    """Refuses an edit after which a channel would keep the former message. `state` has the originals."""
+    read = config.get("configurable", {}).get("__pregel_read")
+    for key, index, message in copies.edited() if read else ():
+        channel, originals = read.args[1].get(key), conversations(state).get(key, [])[index : index + 1]
+        # A `Send` may have made the message.
+        if {*map(id, originals)}.isdisjoint(map(id, _messages_in(getattr(channel, "value", None)))):
             continue
         values = [value for each in commands for name, value in each._update_as_tuples() if name == key]
-        reducer, carried = reducers[key], _messages_in(values)
+        reducer, carried = getattr(channel, "operator", None), _messages_in(values)
         if values and (reducer is None or any(isinstance(each, Overwrite) for each in values)):
             continue
         if any(isinstance(each, RemoveMessage) and each.id in (message.id, "__remove_all__") for each in carried):

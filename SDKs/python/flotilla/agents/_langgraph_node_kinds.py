@@ -4,12 +4,18 @@ import functools
 import inspect
 import types
 import typing
+import weakref
+from collections.abc import Collection
 from typing import Any
 
 from langgraph._internal._runnable import RunnableCallable
 
 from .._steps import Step
+from ._outlines import is_of_application
 from ._sources import free_value
+
+_FUNCTIONS_MAX = 20
+_called = weakref.WeakKeyDictionary[RunnableCallable, list[str]]()
 
 
 def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
@@ -28,17 +34,42 @@ def step_name(runnable: object) -> str | None:
 
 
 def called_steps(runnable: object) -> list[str] | None:
-    """Returns the steps that the source of a node names, or None if it is a step or cannot await one."""
+    """Returns the steps that a node or its helpers name, or None if it is a step or cannot await one."""
     if type(runnable) is not RunnableCallable:
         return []
     if runnable.func is not None or step_name(runnable) is not None:
         return None
-    owner = getattr(function := bound_function(runnable).func, "__self__", None)
-    if not isinstance(function := inspect.unwrap(getattr(function, "__func__", function)), types.FunctionType):
+    if runnable not in _called:
+        _called[runnable] = sorted(_steps_in(bound_function(runnable).func))
+    return _called[runnable]
+
+
+def _members(holder: object, names: Collection[str]) -> list[object]:
+    """Returns those of a module or of an application's object or class. It runs neither a property nor a proxy."""
+    if type(holder) is types.ModuleType:
+        return [vars(holder).get(name) for name in names]
+    if not is_of_application(holder if issubclass(type(holder), type) else type(holder)):
         return []
-    names = (*function.__code__.co_names, *function.__code__.co_freevars)
-    values = [free_value(function, name) for name in names]
-    # `isinstance` would evaluate a lazy proxy.
-    holders = [*type(owner).__mro__, *(each for each in values if type(each) is types.ModuleType)]
-    values += [members.get(name) for members in map(vars, holders) for name in names]
-    return sorted({typing.cast(Any, each).name for each in values if issubclass(type(each), Step)})
+    found = [inspect.getattr_static(holder, name, None) for name in names]
+    return [each.__func__ if type(each) in (staticmethod, classmethod) else each for each in found]
+
+
+def _steps_in(node: Any) -> set[str]:
+    """Follows the application's functions, and the methods of the node's object."""
+    owner = node.__self__ if inspect.ismethod(node) else node
+    pending: list[Any] = [node.__func__] if inspect.ismethod(node) else [node, *_members(node, ["__call__"])]
+    steps, seen = set[str](), set[types.CodeType]()
+    for each in pending:
+        if issubclass(type(each), Step):
+            steps.add(each.name)
+        elif type(each) is types.FunctionType and each.__code__ not in seen and len(seen) < _FUNCTIONS_MAX:
+            seen.add(code := each.__code__)
+            values = [free_value(each, name) for name in (*code.co_names, *code.co_freevars)]
+            values += [item for holder in (owner, *values) for item in _members(holder, code.co_names)]
+            # Only a coroutine can await a step.
+            pending += [item for item in values if type(item) is not types.FunctionType or _is_own_coroutine(item)]
+    return steps
+
+
+def _is_own_coroutine(function: types.FunctionType) -> bool:
+    return bool(function.__code__.co_flags & inspect.CO_COROUTINE) and is_of_application(function)

@@ -25,12 +25,6 @@ def channels() -> Collection[str]:
     return {mark + name for mark, read in readers.items() if read for name in read.args[1]}
 
 
-def reducers() -> dict[str, Any]:
-    """Returns that of each channel of the running node's graph, or None."""
-    read = (running_node.get() or {}).get("configurable", {}).get("__pregel_read")
-    return {name: getattr(each, "operator", None) for name, each in read.args[1].items()} if read else {}
-
-
 def _targets(goto: object) -> Iterator[str]:
     for each in goto if isinstance(goto, list | tuple) else [goto]:
         if isinstance(each, Send | str):

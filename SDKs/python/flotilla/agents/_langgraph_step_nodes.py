@@ -27,7 +27,7 @@ from ._langgraph_message_edits import check_edited_messages
 from ._langgraph_messages import has_references, with_messages, with_named_ids
 from ._langgraph_node_kinds import bound_function
 from ._langgraph_nodes import refuse_idle_timeout
-from ._langgraph_renames import channels, check_names, drop_added_fields, fields_in, names_in, names_of_route, reducers
+from ._langgraph_renames import channels, check_names, drop_added_fields, fields_in, names_in, names_of_route
 from ._langgraph_repeats import RUNTIME, place_of_node, run_of, running_graphs, running_node
 from ._langgraph_results import dump, load
 from ._langgraph_sends import Branches
@@ -122,7 +122,7 @@ class _NodeCall:
         )
         #: The result of a `@task` goes to its caller, and not to the graph.
         self._channels, self._is_task = channels(), node.explode_args
-        self._reducers, self._branches = reducers(), Branches(config)
+        self._node_config, self._branches = config, Branches(config)
         #: Whether the input is an object of the state, such as a job, which the update cannot name.
         self._is_sent = not (self._is_task or self._router) and self._branches.has_object_of_state()
         self._is_disposable = not self._is_sent and _is_disposable(node, next(iter(given.values()), None))
@@ -259,7 +259,7 @@ class _NodeCall:
             raise WrongState(f"step '{name}' has assigned {path}, which is no field, and so is not recorded")
         edits = copies.check(f"step '{name}'", commands, sent)
         if not (self._is_task or self._router):
-            check_edited_messages(name, copies.conversations.edited(), commands_in(commands), self._reducers)
+            check_edited_messages(name, self._whole, copies.conversations, commands_in(commands), self._node_config)
         known = () if self._is_task else self._channels
         names = names_of_route(result, self._router, known) if self._router else names_in(commands, known)
         ids = copies.conversations.named_ids(result)

@@ -44,7 +44,7 @@ class _Shape:
     nodes: list[str]
     keys: list[str]
     steps: list[str]
-    #: The step of each node that is one, and the steps that the source of each other `async` node names.
+    #: The step of each node that is one, and the `called_steps` of each other node that has those.
     step_nodes: dict[str, str] = dataclasses.field(default_factory=dict)
     callers: dict[str, list[str]] = dataclasses.field(default_factory=dict)
 
@@ -89,7 +89,7 @@ class _Version:
     def __init__(self, shape: _Shape, position: int) -> None:
         self._shape, self._position, self._called = shape, position, set[str]()
         self._formers: list[_Shape] | None = None
-        self.lost_keys, self._has_branches = set[str](), False
+        self.lost_keys, self._reached, self._has_branches = set[str](), set[str](), False
 
     async def find_formers(self) -> None:
         if self._formers is not None:
@@ -111,19 +111,18 @@ class _Version:
         return name in self._shape.steps
 
     async def check_node(self, node: str) -> None:
-        own, fixed = self._shape, decisions().fixed
+        if node in self._reached:
+            return
+        self._reached.add(node)
+        own, execution = self._shape, required("a node")
         for former in self._formers or ():
-            if own.replaces(node, step := former.step_nodes.get(node)):
-                change, has_run = "is no step any more", await fixed(former.key_of(step), False, 0) is True
-            elif former.replaces(node, own.step_nodes.get(node)):
-                key = f"converted node:{digest([own, node])}"
-                change, has_run = "has become a step", await fixed(key, required("a node").is_replaying, 0)
-            else:
+            was_step = own.replaces(node, former.step_nodes.get(node))
+            if not was_step and not former.replaces(node, own.step_nodes.get(node)):
                 continue
-            if has_run:
-                required("a node").doubt(
-                    f"node '{node}' {change} since this run reached it, so it would repeat its recorded work; "
-                    "keep the former node for open runs with flotilla.patched"
+            if await decisions().fixed(f"converted node:{digest([own, node])}", execution.is_replaying, 0):
+                execution.doubt(
+                    f"node '{node}' {'is no step any more' if was_step else 'has become a step'}, so it would repeat "
+                    "its recorded work; keep the former node for open runs with flotilla.patched"
                 )
 
     async def check_step(self, name: str, is_in_branch: bool) -> None:

@@ -52,6 +52,7 @@ extension Run {
     }
 
     /// Returns when the timeout that cancelled a step has expired. A fork from that step must not inherit the expiry.
+    /// The history does not say which timeouts enclose a step, so any counts that has expired while it ran.
     /// - Returns: nil if something else has happened since, which a fork from that time would lose or repeat.
     func expiry(thatCancelled step: StepKey, _ archive: ForkArchive?) -> Int64? {
         let cancellation = WorkflowFailure.cancelledStep.type
