@@ -1,5 +1,6 @@
 """Finds which nodes of a graph are steps, and which may call steps of their own."""
 
+import dis
 import functools
 import inspect
 import types
@@ -15,7 +16,7 @@ from ._outlines import is_of_application
 from ._sources import free_value
 
 _FUNCTIONS_MAX = 20
-_called = weakref.WeakKeyDictionary[RunnableCallable, list[str]]()
+_called = weakref.WeakKeyDictionary[RunnableCallable, list[str] | None]()
 
 
 def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
@@ -40,8 +41,15 @@ def called_steps(runnable: object) -> list[str] | None:
     if runnable.func is not None or step_name(runnable) is not None:
         return None
     if runnable not in _called:
-        _called[runnable] = sorted(_steps_in(bound_function(runnable).func))
+        function = bound_function(runnable).func
+        _called[runnable] = sorted(_steps_in(function)) if _may_await(function) else None
     return _called[runnable]
+
+
+def _may_await(function: object) -> bool:
+    if (code := getattr(function, "__code__", None)) is None or not code.co_flags & inspect.CO_COROUTINE:
+        return True
+    return any(each.opname == "SEND" for each in dis.get_instructions(code))
 
 
 def _members(holder: object, names: Collection[str]) -> list[object]:
