@@ -565,3 +565,31 @@ async def test_a_recorded_model_keeps_its_other_updates_if_a_deploy_adds_a_field
     async with deployed({}, {"note": ""}, body) as run:
         assert await run.result(timeout=30) == ([50, None, None, None] if is_tool else [50, 100, 7, None])
     caplog.clear()
+
+
+def mailing(ledger):
+    mail = flotilla.step(lambda state: ledger.append(state["name"]), name="mail")
+
+    def build(letters):
+        builder = StateGraph(dict).add_node("mail", mail)
+        return builder.add_conditional_edges(START, lambda state: [Send("mail", dict(each)) for each in letters])
+
+    return build
+
+
+@pytest.mark.parametrize("names", [("ann", "eve"), ("eve", "bob")])
+async def test_an_item_that_replaces_one_of_a_fan_out_does_not_take_its_result(names, ledger, caplog):
+    before, after = ([{"name": name} for name in each] for each in (("ann", "bob"), names))
+    async with deployment(mailing(ledger), before, after) as run:
+        assert "another item" in await reason_for_pause(run)
+    caplog.clear()
+
+
+@pytest.mark.parametrize("edited", [["ann", "bob"], ["bob"]])
+async def test_the_items_of_a_fan_out_keep_their_results_if_a_deploy_edits_another_member(edited, ledger, caplog):
+    before = [{"name": name, "text": f"hi {name}"} for name in ("ann", "bob")]
+    after = [each | {"text": each["text"] + "!" * (each["name"] in edited)} for each in before]
+    async with deployment(mailing(ledger), before, after) as run:
+        await run.result(timeout=30)
+    assert sorted(ledger) == ["ann", "bob"]
+    caplog.clear()

@@ -3,6 +3,7 @@
 The IDs of a branch's interrupts derive from its position, and its edited model requests match by order.
 """
 
+import collections
 import functools
 from collections.abc import Sequence
 from typing import Any
@@ -14,7 +15,7 @@ from langgraph.types import Send
 from .._execution import in_workflow
 from ._aliases import containers_by_id
 from ._langgraph_inputs import digest_of_member, members_of
-from ._replay import local
+from ._replay import digest, local
 
 _MEMBERS_MAX = 4
 _prepare: Any = _algo.prepare_push_task_send
@@ -34,6 +35,8 @@ class _FanOut:
         self._sends, self._channels = sends, channels
         self.inputs = [members_of(each.arg) if isinstance(each, Send) else {} for each in sends]
         self._columns: dict[str, list[str]] = {}
+        #: By the `items` of a recorded version: whether branches have kept all their marks, or none.
+        self.fates = collections.defaultdict[str, set[bool]](set)
 
     def column(self, name: str) -> list[str]:
         """Returns the digest of a member in each branch."""
@@ -54,6 +57,11 @@ class _FanOut:
         # Branches often share a large member.
         own = [name for name in names if len({id(each.get(name)) for each in self.inputs}) == len(self.inputs) > 1]
         return [name for name in own if len({*self.column(name)}) == len(self.inputs)][:_MEMBERS_MAX]
+
+    @functools.cached_property
+    def items(self) -> str:
+        """Stands for the marks of all branches."""
+        return digest([*map(self.column, self.names)])[:8]
 
 
 def _branches() -> dict[str, tuple[_FanOut, int]]:
@@ -87,6 +95,19 @@ class Branches:
             [len(fan_out.inputs), {name: fan_out.column(name)[place] for name in fan_out.names}]
             for fan_out, place in self._places
         ]
+
+    def items(self) -> list[str]:
+        return [fan_out.items for fan_out, _ in self._places]
+
+    def have_replaced_item(self, recorded: Marks, versions: list[str]) -> bool:
+        """Takes a record. Returns whether a fan-out has lost an item and kept another, which an edit rarely does."""
+        for (fan_out, _), (_, marks), version in zip(self._places, recorded, versions, strict=False):
+            if version != fan_out.items and len(kept := {mark in fan_out.column(k) for k, mark in marks.items()}) == 1:
+                is_new = not kept <= (fates := fan_out.fates[version])
+                fates |= kept
+                if is_new and len(fates) > 1:
+                    return True
+        return False
 
     def replace_others(self, recorded: Marks) -> bool:
         """Whether marks are those of other branches. A deploy, a clock or a random value may just have changed them."""
