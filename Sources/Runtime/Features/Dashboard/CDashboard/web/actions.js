@@ -124,7 +124,7 @@ function laterSteps({ rows, history }, { event }) {
   const steps = rows.filter((row) => row.event?.index > event?.index && isWork(row));
   const more = steps.length - laterStepsMax;
   return steps.length > 0 && h("div", null,
-    h("p", null, `The fork lacks ${history.isWhole ? "" : "at least "}${plural(steps.length, "finished step")} besides that one:`),
+    h("p", null, `${history.isWhole ? "" : "At least "}${plural(steps.length, "other finished step")} may run again:`),
     h("ul", null,
       steps.slice(0, laterStepsMax).map((row) => h("li", null, h("bdi", null, label(row)))),
       more > 0 && h("li.quiet", null, `and ${more.toLocaleString()} more`)));
