@@ -3,8 +3,11 @@
 import asyncio
 import collections
 import functools
+from typing import TypedDict
 
 import pytest
+from langgraph.graph import START, StateGraph
+from langgraph.types import Send
 
 import flotilla
 from flotilla.langgraph import tool
@@ -175,4 +178,20 @@ async def test_a_step_that_has_failed_may_become_a_plain_node_for_the_retry(capl
         versions.append(load)
         await run.retry()
         assert await run.result(timeout=30) == {"done": True}
+    caplog.clear()
+
+
+@pytest.mark.parametrize(("before", "after"), [("step", "other step"), ("other step", "step")])
+async def test_no_parallel_branch_repeats_its_work_before_the_pause(before, after, caplog):
+    async def body(settings, wait):
+        builder = StateGraph(TypedDict("State", {"n": int})).add_node("work", known[settings["node"]])
+        builder.add_conditional_edges(START, lambda state: [Send("work", {"n": n}) for n in range(3)])
+        await builder.compile().ainvoke({})
+        await wait()
+        return []
+
+    known = nodes(effects := [])
+    async with deployed({"node": before}, {"node": after}, body) as run:
+        assert "node 'work'" in await reason_for_pause(run)
+    assert effects == ["mail"] * 3
     caplog.clear()

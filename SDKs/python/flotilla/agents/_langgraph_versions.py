@@ -113,7 +113,6 @@ class _Version:
     async def check_node(self, node: str) -> None:
         if node in self._reached:
             return
-        self._reached.add(node)
         own, execution = self._shape, required("a node")
         for former in self._formers or ():
             was_step = own.replaces(node, former.step_nodes.get(node))
@@ -124,6 +123,8 @@ class _Version:
                     f"node '{node}' {'is no step any more' if was_step else 'has become a step'}, so it would repeat "
                     "its recorded work; keep the former node for open runs with flotilla.patched"
                 )
+        # Until here, a parallel branch must wait for the answer too.
+        self._reached.add(node)
 
     async def check_step(self, name: str, is_in_branch: bool) -> None:
         fixed = decisions().fixed
