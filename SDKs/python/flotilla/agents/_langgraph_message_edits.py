@@ -30,18 +30,19 @@ def check_edited_messages(
 ) -> None:
     """Refuses an edit after which a channel would keep the former message. `state` has the originals."""
     read = config.get("configurable", {}).get("__pregel_read")
-    for key, index, message in copies.edited() if read else ():
-        channel, originals = read.args[1].get(key), conversations(state).get(key, [])[index : index + 1]
-        # A `Send` may have made the message.
-        if {*map(id, originals)}.isdisjoint(map(id, _messages_in(getattr(channel, "value", None)))):
-            continue
+    for key, edited in copies.edited() if read else ():
+        channel = read.args[1].get(key)
         values = [value for each in commands for name, value in each._update_as_tuples() if name == key]
         reducer, carried = getattr(channel, "operator", None), _messages_in(values)
-        if values and (reducer is None or any(isinstance(each, Overwrite) for each in values)):
+        removed = {each.id for each in carried if isinstance(each, RemoveMessage)}
+        is_replaced = values and (reducer is None or any(isinstance(each, Overwrite) for each in values))
+        if is_replaced or "__remove_all__" in removed:
             continue
-        if any(isinstance(each, RemoveMessage) and each.id in (message.id, "__remove_all__") for each in carried):
-            continue
-        if text_of(message) not in map(text_of, carried) or _appends(reducer, message):
+        # A `Send` may have made a message.
+        held, texts = {*map(id, _messages_in(getattr(channel, "value", None)))}, {*map(text_of, carried)}
+        originals = enumerate(conversations(state).get(key, []))
+        kept = [edited[index] for index, each in originals if index in edited and id(each) in held]
+        if any(each.id not in removed and (text_of(each) not in texts or _appends(reducer, each)) for each in kept):
             raise WrongState(
                 f"step '{step}' has edited a message of '{key}' in place, and its update does not replace that one; "
                 "return the message under that key if its reducer is add_messages, and otherwise edit a copy"

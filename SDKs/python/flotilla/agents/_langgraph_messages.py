@@ -115,12 +115,12 @@ class Conversations:
         """Whether a list has lost a message, or has one in another place."""
         return any([*map(id, after[: len(before)])] != [*map(id, before)] for after, before in self._lists)
 
-    def edited(self) -> Iterator[tuple[Any, int, BaseMessage]]:
-        """Yields each message that has changed in place, with its key and its index in each list that had it."""
+    def edited(self) -> Iterator[tuple[Any, dict[int, BaseMessage]]]:
+        """Yields the key of each list whose messages have changed in place, and those by their indexes."""
         for key, (_, before) in zip(self._keys, self._lists, strict=True):
-            for index, each in enumerate(before):
-                if _is_message(each) and text_of(each) != self._texts[id(each)]:
-                    yield key, index, each
+            messages = {index: each for index, each in enumerate(before) if _is_message(each)}
+            if edited := {index: each for index, each in messages.items() if text_of(each) != self._texts[id(each)]}:
+                yield key, edited
 
     def are_carried(self, caller: str, result: object) -> bool:
         """Whether a result has each change that the tool has made in place."""
