@@ -106,17 +106,21 @@ final class ProgramSupervisor: Sendable {
             }
             let now = ContinuousClock.now
             if orderAt <= now {
-                if hasExited, !isStopping, policy.linger > .zero, end.status == 0 {
+                // The search is repeated, because a filter may still be starting when the program exits.
+                let isLingering = hasExited && !isStopping && policy.linger > .zero && end.status == 0
+                if isLingering {
                     let hadFilter = hasFilter
                     hasFilter = ProcessTree(guardian: first.guardian).hasFilter(besides: inputPipe.st_ino)
                     if hadFilter {
+                        // The guardian reports a stop before it signals, so a pending report may mean a killed filter.
+                        if pipes.exchange(watching: control, timeout: .zero, take).otherIsReady { hasFilter = true }
                         pipes.drain(take)
                         bytesAtExit = outputBytes
                     }
                 }
                 update { if hasFilter { $0.filterTime = min(exitedAt.duration(to: now), Self.filterTimeMax) } }
                 // Well before the lease that the guardian knows of expires.
-                let pause = isStopping || hasFilter ? .zero : policy.lease.map { $0.remaining() / 4 } ?? .seconds(1)
+                let pause = isStopping || isLingering ? .zero : policy.lease.map { $0.remaining() / 4 } ?? .seconds(1)
                 orderAt = now + min(max(pause, .milliseconds(20)), .seconds(1))
             }
             if measureAt <= now {

@@ -108,6 +108,22 @@ import Testing
         #expect(try await ChildProgram.run(daemon, input: [], limits: limits, linger: .seconds(3)).limit == nil)
     }
 
+    @Test("a filter that is killed at the time limit is not taken for one that has finished")
+    func killedFilter() async throws {
+        var limits = ChildProgram.Limits()
+        limits.time = .seconds(6)
+        // The other children lengthen the search for the filter, so that the limit often falls within a search.
+        let script = "for _ in {1..20}; do sleep 1000 >/dev/null & done; exec > >(sleep 1000; cat); echo 1"
+        try await withThrowingTaskGroup(of: ChildProgram.End.self) { [limits] group in
+            for _ in 0..<10 {
+                group.addTask {
+                    try await ChildProgram.run(["bash", "-c", script], input: [], limits: limits, linger: .seconds(60))
+                }
+            }
+            for try await end in group { #expect(end.limit == .time) }
+        }
+    }
+
     @Test("a child that keeps writing does not keep the program running")
     func talkingChild() async throws {
         let end = try await shell("yes >&2 & echo 1")
