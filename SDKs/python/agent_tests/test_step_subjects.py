@@ -258,10 +258,6 @@ async def test_customers_keep_their_results_in_another_order_if_their_step_chang
 class Branch:
     def __init__(self, number):
         self.id, self.region = number, f"region {number}"
-        self.log_in(number)
-
-    def log_in(self, number):
-        self.user_id = f"user {number}"
 
 
 def by_copy(state, config: RunnableConfig):
@@ -274,11 +270,7 @@ def by_id(state, config: RunnableConfig):
     return {"name": str(config["configurable"]["branch"].id)}
 
 
-def by_user(state, config: RunnableConfig):
-    return {"name": config["configurable"]["branch"].user_id}
-
-
-@pytest.mark.parametrize("read", [by_copy, by_id, by_user])
+@pytest.mark.parametrize("read", [by_copy, by_id])
 async def test_a_text_or_an_id_that_a_step_only_reads_tells_the_objects_of_customers_apart(read):
     async def body(settings, wait):
         configs = [{"configurable": {"branch": Branch(each)}} for each in settings["numbers"]]
@@ -289,3 +281,34 @@ async def test_a_text_or_an_id_that_a_step_only_reads_tells_the_objects_of_custo
     graph = sequence(dict, flotilla.step(read)).compile()
     async with deployed({"numbers": [1, 2]}, {"numbers": [2, 1]}, body) as run:
         assert await run.result(timeout=30) == ["2", "1"]
+
+
+async def test_a_replay_does_not_depend_on_the_user_that_another_step_has_logged_in():
+    class Client:
+        user_id = "guest"
+
+        def __init__(self):
+            self.log_in("guest")
+
+        def log_in(self, name):
+            self.user_id = name
+
+    @flotilla.step
+    def log_in(state, config: RunnableConfig):
+        config["configurable"]["crm"].log_in(state["name"])
+
+    @flotilla.step
+    def fetch(state, config: RunnableConfig):
+        return {"name": config["configurable"]["crm"].user_id}
+
+    async def body(settings, wait):
+        names, config = [], {"configurable": {"crm": client}}
+        for name in ("ann", "bob", "ann", "ann"):
+            names.append((await sequence(dict, fetch).compile().ainvoke({}, config))["name"])
+            await sequence(dict, log_in).compile().ainvoke({"name": name}, config)
+        await wait()
+        return names
+
+    client = Client()
+    async with deployed({}, {}, body) as run:
+        assert await run.result(timeout=30) == ["guest", "ann", "bob", "ann"]

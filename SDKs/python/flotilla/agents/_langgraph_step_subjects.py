@@ -11,7 +11,7 @@ from typing import Any
 from .._decoding import parse
 from ._langgraph_configs import settings_of
 from ._members import encoded_members, is_client, public_members
-from ._subjects import SECRET, decisive, is_id, is_owner, subject_of
+from ._subjects import SECRET, decisive, is_id, subject_of
 
 _READERS = frozenset({"get_runtime", "get_config", "ensure_config"})
 _INJECTED = frozenset({"runtime", "config"})
@@ -58,22 +58,17 @@ def _copied(code: types.CodeType) -> frozenset[str]:
 
 
 @functools.lru_cache(maxsize=1024)
-def _assigned_by_methods(kind: type, called: frozenset[str]) -> frozenset[str]:
-    """Returns the attributes that may change after a construction. Only a `called` method changes a customer's ID."""
-    members = [each for base in kind.__mro__ for each in vars(base).items() if each[0] not in _CONSTRUCTORS]
-    methods = [(name, inspect.unwrap(each)) for name, each in members if inspect.isfunction(each)]
-    return frozenset(
-        attribute
-        for name, method in methods
-        for attribute in (_assigned(method.__code__) if inspect.isfunction(method) else ())
-        if name in called or not is_owner(attribute)
-    )
+def _assigned_by_methods(kind: type) -> frozenset[str]:
+    """Returns the attributes that may change after an object's construction."""
+    members = [item for base in kind.__mro__ for name, item in vars(base).items() if name not in _CONSTRUCTORS]
+    methods = [inspect.unwrap(each) for each in members if inspect.isfunction(each)]
+    return frozenset[str]().union(*(_assigned(each.__code__) for each in methods if inspect.isfunction(each)))
 
 
 def _lasting_members(shared: object, code: types.CodeType) -> dict[str, object]:
     """Returns those that a step names. A replay does not restore a shared object, so its counters must not count."""
     kind: type = type(shared)
-    names = _words(code) - (_assigned(code) - _copied(code)) - _assigned_by_methods(kind, _words(code))
+    names = _words(code) - (_assigned(code) - _copied(code)) - _assigned_by_methods(kind)
     members = public_members(shared).items()
     return {name: item for name, item in members if name in names and (not isinstance(item, int) or is_id(name))}
 

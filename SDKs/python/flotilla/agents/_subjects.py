@@ -45,11 +45,6 @@ def is_id(name: str) -> bool:
     return bool(_NAME.search(_snake_case(name)))
 
 
-def is_owner(name: str) -> bool:
-    """Whether it identifies a person or an organization."""
-    return is_id(name) and bool(_OWNER.search(_snake_case(name)))
-
-
 def _ids(path: str, plain: object, depth: int) -> Iterator[tuple[str, object]]:
     if SECRET.search(path) or _PASSING.search(path):
         return
