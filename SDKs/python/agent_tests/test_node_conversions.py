@@ -11,7 +11,7 @@ from langgraph.types import Send
 
 import flotilla
 from flotilla.langgraph import tool
-from shops import deployed, reason_for_pause
+from shops import deployed, reason_for_pause, result_of
 from test_step_nodes import nothing, sequence
 
 pytestmark = pytest.mark.flotilla
@@ -56,8 +56,12 @@ def nodes(effects):
     async def with_service(state):
         return await service.tell(state)
 
-    service = Service()
+    async def with_returned_subgraph(state):
+        return subgraph
+
+    service, subgraph = Service(), sequence(dict, with_other_step).compile()
     return {
+        "returned subgraph": with_returned_subgraph,
         "decorated": decorated,
         "service": with_service,
         "object": service,
@@ -85,7 +89,13 @@ def converted(before, after, effects, later_visits=0):
 
 @pytest.mark.parametrize(
     ("before", "after"),
-    [("tool", "step with tool"), ("step with tool", "tool"), ("step", "other step"), ("subgraph", "step")],
+    [
+        ("tool", "step with tool"),
+        ("step with tool", "tool"),
+        ("step", "other step"),
+        ("subgraph", "step"),
+        ("returned subgraph", "step"),
+    ],
 )
 async def test_a_run_pauses_once_before_the_node_repeats_its_work(before, after, caplog):
     async with converted(before, after, effects := [], later_visits=2) as run:
@@ -195,3 +205,16 @@ async def test_no_parallel_branch_repeats_its_work_before_the_pause(before, afte
         assert "node 'work'" in await reason_for_pause(run)
     assert effects == ["mail"] * 3
     caplog.clear()
+
+
+async def test_a_node_may_name_a_proxy_whose_module_is_a_property():
+    class Proxy:
+        __module__ = property(lambda self: "shop")
+        price = 1
+
+    async def node(state):
+        await asyncio.sleep(0)
+        return {"price": proxy.price}
+
+    proxy = Proxy()
+    assert await result_of(lambda _: sequence(dict, node).compile().ainvoke({})) == {"price": 1}

@@ -1,6 +1,5 @@
 """Finds which nodes of a graph are steps, and which may call steps of their own."""
 
-import dis
 import functools
 import inspect
 import types
@@ -16,7 +15,7 @@ from ._outlines import is_of_application
 from ._sources import free_value
 
 _FUNCTIONS_MAX = 20
-_called = weakref.WeakKeyDictionary[RunnableCallable, list[str] | None]()
+_called = weakref.WeakKeyDictionary[RunnableCallable, list[str]]()
 
 
 def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
@@ -41,15 +40,8 @@ def called_steps(runnable: object) -> list[str] | None:
     if runnable.func is not None or step_name(runnable) is not None:
         return None
     if runnable not in _called:
-        function = bound_function(runnable).func
-        _called[runnable] = sorted(_steps_in(function)) if _may_await(function) else None
+        _called[runnable] = sorted(_steps_in(bound_function(runnable).func))
     return _called[runnable]
-
-
-def _may_await(function: object) -> bool:
-    if (code := getattr(function, "__code__", None)) is None or not code.co_flags & inspect.CO_COROUTINE:
-        return True
-    return any(each.opname == "SEND" for each in dis.get_instructions(code))
 
 
 def _members(holder: object, names: Collection[str]) -> list[object]:

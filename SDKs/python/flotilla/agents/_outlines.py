@@ -101,7 +101,9 @@ def is_plain_data(value: object) -> bool:
 
 def is_of_application(declared: object) -> bool:
     """Whether a class or a function is neither Python's nor that of an installed package."""
-    name = getattr(declared, "__module__", None) or "builtins"
+    # The class of a proxy may have a property instead.
+    if not isinstance(name := getattr(declared, "__module__", None) or "builtins", str):
+        return False
     is_standard = name.partition(".")[0] in sys.stdlib_module_names
     return not is_standard and "-packages/" not in str(getattr(sys.modules.get(name), "__file__", ""))
 
