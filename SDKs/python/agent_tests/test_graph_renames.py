@@ -405,7 +405,7 @@ async def test_a_branch_does_not_get_the_record_of_another_after_an_added_step(a
     mail = flotilla.step(lambda state: ledger.append(state["name"]), name="mail")
 
     def build(is_new):
-        first = (enrich if added == "node" else caller_of(enrich)) if is_new else nothing
+        first = (enrich if added == "node" else caller_of(enrich)) if is_new else lambda state: state
         branch = sequence(dict, first, mail, release).compile()
 
         async def work(state):
@@ -577,19 +577,68 @@ def mailing(ledger):
     return build
 
 
+@pytest.mark.parametrize("is_numbered", [False, True])
 @pytest.mark.parametrize("names", [("ann", "eve"), ("eve", "bob")])
-async def test_an_item_that_replaces_one_of_a_fan_out_does_not_take_its_result(names, ledger, caplog):
-    before, after = ([{"name": name} for name in each] for each in (("ann", "bob"), names))
+async def test_an_item_that_replaces_one_of_a_fan_out_does_not_take_its_result(names, is_numbered, ledger, caplog):
+    before, after = (
+        [{"number": number * is_numbered, "name": name} for number, name in enumerate(each)]
+        for each in (("ann", "bob"), names)
+    )
     async with deployment(mailing(ledger), before, after) as run:
         assert "another item" in await reason_for_pause(run)
     caplog.clear()
 
 
-@pytest.mark.parametrize("edited", [["ann", "bob"], ["bob"]])
-async def test_the_items_of_a_fan_out_keep_their_results_if_a_deploy_edits_another_member(edited, ledger, caplog):
-    before = [{"name": name, "text": f"hi {name}"} for name in ("ann", "bob")]
-    after = [each | {"text": each["text"] + "!" * (each["name"] in edited)} for each in before]
+@pytest.mark.parametrize("names", [("ann", "bob"), ("bob", "ann")])
+async def test_a_replaced_item_is_noticed_although_the_kept_one_has_no_record(names, ledger, caplog):
+    @flotilla.step
+    def mail(state):
+        ledger.append(state["name"])
+
+    async def body(settings, wait):
+        async def gate(state):
+            if state["name"] == "ann":
+                await flotilla.sleep(0.1)
+                await wait()
+
+        branch = StateGraph(dict).add_sequence([gate, mail]).add_edge(START, "gate").compile()
+        builder = StateGraph(TypedDict("State", {})).add_node("branch", branch, input_schema=dict)
+        builder.add_conditional_edges(START, lambda state: [Send("branch", {"name": each}) for each in settings["to"]])
+        await builder.compile().ainvoke({})
+
+    async with deployed({"to": names}, {"to": [each.replace("bob", "eve") for each in names]}, body) as run:
+        assert "another item" in await reason_for_pause(run)
+    caplog.clear()
+
+
+async def test_the_items_of_a_fan_out_keep_their_results_if_a_deploy_edits_a_member_of_all(ledger, caplog):
+    before, after = ([{"name": name, "text": f"{word} {name}"} for name in ("ann", "bob")] for word in ("hi", "dear"))
     async with deployment(mailing(ledger), before, after) as run:
         await run.result(timeout=30)
     assert sorted(ledger) == ["ann", "bob"]
+    caplog.clear()
+
+
+async def test_an_operator_may_accept_an_edit_of_some_items_of_a_fan_out(ledger, caplog):
+    before = [{"name": name, "text": f"hi {name}"} for name in ("ann", "bob", "cy")]
+    after = [each | {"text": each["text"] + "!" * (each["name"] != "ann")} for each in before]
+    async with deployment(mailing(ledger), before, after) as run:
+        assert "another item" in await reason_for_pause(run)
+        await run.resume(accept=True)
+        await run.result(timeout=30)
+    assert sorted(ledger) == ["ann", "bob", "cy"]
+    caplog.clear()
+
+
+async def test_a_deploy_may_edit_the_input_of_one_of_the_nodes_of_a_fan_out(ledger, caplog):
+    def build(prompts):
+        builder = StateGraph(dict)
+        for name in prompts:
+            builder.add_node(name, flotilla.step(lambda state: ledger.append(state["prompt"]), name=name))
+        sends = [Send(name, {"prompt": prompt}) for name, prompt in prompts.items()]
+        return builder.add_conditional_edges(START, lambda state: sends)
+
+    async with deployment(build, {"a": "Shorten", "b": "Check"}, {"a": "Shorten", "b": "Check well"}) as run:
+        await run.result(timeout=30)
+    assert sorted(ledger) == ["Check", "Shorten"]
     caplog.clear()

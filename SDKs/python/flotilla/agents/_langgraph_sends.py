@@ -15,7 +15,7 @@ from langgraph.types import Send
 from .._execution import in_workflow
 from ._aliases import containers_by_id
 from ._langgraph_inputs import digest_of_member, members_of
-from ._replay import digest, local
+from ._replay import local
 
 _MEMBERS_MAX = 4
 _prepare: Any = _algo.prepare_push_task_send
@@ -35,14 +35,19 @@ class _FanOut:
         self._sends, self._channels = sends, channels
         self.inputs = [members_of(each.arg) if isinstance(each, Send) else {} for each in sends]
         self._columns: dict[str, list[str]] = {}
-        #: By the `items` of a recorded version: whether branches have kept all their marks, or none.
-        self.fates = collections.defaultdict[str, set[bool]](set)
+        self._known: dict[str, set[str]] = {}
 
     def column(self, name: str) -> list[str]:
         """Returns the digest of a member in each branch."""
         if name not in self._columns:
             self._columns[name] = [digest_of_member(each.get(name)) for each in self.inputs]
         return self._columns[name]
+
+    def has(self, name: str, mark: str) -> bool:
+        """Whether any branch has that digest of a member."""
+        if name not in self._known:
+            self._known[name] = {*self.column(name)}
+        return mark in self._known[name]
 
     @functools.cached_property
     def held(self) -> set[int]:
@@ -58,10 +63,20 @@ class _FanOut:
         own = [name for name in names if len({id(each.get(name)) for each in self.inputs}) == len(self.inputs) > 1]
         return [name for name in own if len({*self.column(name)}) == len(self.inputs)][:_MEMBERS_MAX]
 
+    def marks(self, place: int) -> dict[str, str]:
+        return {name: self.column(name)[place] for name in self.names}
+
     @functools.cached_property
-    def items(self) -> str:
-        """Stands for the marks of all branches."""
-        return digest([*map(self.column, self.names)])[:8]
+    def neighbors(self) -> dict[int, set[int]]:
+        """For each branch, the previous and the next one that go to the same node."""
+        groups = collections.defaultdict[object, list[int]](list)
+        for place, each in enumerate(self._sends):
+            groups[getattr(each, "node", None)].append(place)
+        return {
+            place: {group[index - 1], group[(index + 1) % len(group)]} - {place}
+            for group in groups.values()
+            for index, place in enumerate(group)
+        }
 
 
 def _branches() -> dict[str, tuple[_FanOut, int]]:
@@ -91,28 +106,24 @@ class Branches:
         return self._is_sent and self._places[-1][1] in self._places[-1][0].held
 
     def marks(self) -> Marks:
-        return [
-            [len(fan_out.inputs), {name: fan_out.column(name)[place] for name in fan_out.names}]
-            for fan_out, place in self._places
-        ]
+        return [[len(fan_out.inputs), fan_out.marks(place)] for fan_out, place in self._places]
 
-    def items(self) -> list[str]:
-        return [fan_out.items for fan_out, _ in self._places]
+    def neighbors(self) -> list[list[dict[str, str]]]:
+        """Returns their marks, for each fan-out. A record needs those because the neighbors may have no records."""
+        return [[*map(fan_out.marks, sorted(fan_out.neighbors[place]))] for fan_out, place in self._places]
 
-    def have_replaced_item(self, recorded: Marks, versions: list[str]) -> bool:
-        """Takes a record. Returns whether a fan-out has lost an item and kept another, which an edit rarely does."""
-        for (fan_out, _), (_, marks), version in zip(self._places, recorded, versions, strict=False):
-            if version != fan_out.items and len(kept := {mark in fan_out.column(k) for k, mark in marks.items()}) == 1:
-                is_new = not kept <= (fates := fan_out.fates[version])
-                fates |= kept
-                if is_new and len(fates) > 1:
-                    return True
-        return False
+    def have_replaced_item(self, recorded: Marks, neighbors: list[list[dict[str, str]]]) -> bool:
+        """Whether a record's branch has lost a mark that a neighbor has kept. An edit usually changes all of them."""
+        return any(
+            not fan_out.has(name, mark) and any(fan_out.has(name, each[name]) for each in others)
+            for (fan_out, _), (_, marks), others in zip(self._places, recorded, neighbors, strict=False)
+            for name, mark in marks.items()
+        )
 
     def replace_others(self, recorded: Marks) -> bool:
         """Whether marks are those of other branches. A deploy, a clock or a random value may just have changed them."""
         return any(
-            mark != (column := fan_out.column(name))[place] and (mark in column or size != len(column))
+            mark != fan_out.column(name)[place] and (fan_out.has(name, mark) or size != len(fan_out.inputs))
             for (fan_out, place), (size, marks) in zip(self._places, recorded, strict=False)
             for name, mark in marks.items()
         )
