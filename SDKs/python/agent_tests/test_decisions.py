@@ -168,6 +168,23 @@ async def test_a_denial_holds_for_a_delegate_and_after_a_change_of_a_predicate(s
         assert [each == "Done: no" for each in await run.result()] == [True, False]
 
 
+@pytest.mark.parametrize("script", ["pay", "look pay"])
+@pytest.mark.parametrize("inline", [False, True])
+async def test_a_tightened_rule_of_a_toolset_applies_only_to_later_calls(inline: bool, script: str) -> None:
+    async def pay(order: str) -> str:
+        return await charge(order)
+
+    def build(asks: bool) -> Ask:
+        toolset = FunctionToolset([pay], id="till").approval_required(lambda *_: asks)
+        durability = Durability(tools={"pay": ToolOptions(inline=inline)})
+        return typed.output(typed.shop(durability, tools=[look], toolsets=[toolset]))
+
+    async with deployed(build(False), build(True), script=script) as run:
+        await answer_first(run, False)
+        assert [each.rpartition(" ")[2] for each in await run.result()] == ["paid", "no"]
+    assert len(paid) == 1
+
+
 async def test_a_fork_from_the_model_request_follows_the_new_code(server: ModelServer) -> None:
     server.replies = [(call_of("pay", '{"order": "A1"}'), "tool_calls"), ({"content": "none"}, "stop")] * 2
     async with deployed(version("langgraph", called="other"), version("langgraph")) as run:

@@ -734,7 +734,7 @@ class Execution(WorkflowLoop):
         """Reports the own error of a task or a predicate, so that the engine can tell one that a deploy has added."""
         if problem is None or not self.is_in_turn or self._is_silent:
             return
-        if not _failures.origin(problem, self.last_expired)[0]:
+        if not (_failures.origin(problem, self.last_expired)[0] or _failures.is_request(problem)):
             text = _failures.summary(problem).encode(errors="replace")
             self.host.output.append(frames.pack(frames.MISMATCH, 0, 0, self.number, 0, "", _IN_BRANCH, text))
 

@@ -25,6 +25,7 @@ _CAUSE_OF = "_flotilla_cause_of"
 _HIDDEN = "_flotilla_hidden"
 _SNAPSHOT = "_flotilla_snapshot"
 _REPORTED = "_flotilla_reported"
+_REQUEST = "_flotilla_request"
 _CODE = "$code"
 _BUGS = (NameError, AttributeError, ImportError, TypeError, WorkflowCodeError)
 #: The start of the paths of the SDK's own files.
@@ -151,6 +152,16 @@ def mark_reported(problem: BaseException | None) -> None:
     """Keeps a bug that an operator has accepted from pausing the run again on its way out."""
     while (leaf := bug(problem)) is not None:
         vars(leaf)[_REPORTED] = True
+
+
+def as_request(problem: Exception) -> Exception:
+    """Marks an exception with which a task asks its framework for something. A deploy may add that."""
+    vars(problem)[_REQUEST] = True
+    return problem
+
+
+def is_request(problem: BaseException) -> bool:
+    return _REQUEST in vars(problem)
 
 
 def wrapped_cancellation(problem: BaseException, seen: frozenset[int] = frozenset()) -> RunCancelled | None:

@@ -17,6 +17,7 @@ from pydantic_ai.toolsets import ApprovalRequiredToolset, CombinedToolset, Dynam
 from .._differences import walk
 from .._encoding import warn
 from .._execution import in_workflow
+from .._failures import as_request
 from ._calls import is_in_agent_step
 from ._members import unchangeable
 
@@ -82,7 +83,7 @@ async def _require_approval_again(self: Any, name: str, arguments: Any, ctx: Run
             raise
         is_required = has_decided = False
     if is_required:
-        raise ApprovalRequired
+        raise as_request(ApprovalRequired())
     outer = _rules.get()
     _rules.set((*outer, rule))
     try:
