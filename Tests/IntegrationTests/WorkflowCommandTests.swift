@@ -216,6 +216,7 @@ struct WorkflowCommandTests {
         #expect(failed.contains("poor failed") && failed.contains("there is no \(till)"), "\(failed)")
         let described = try await desk.flotilla("workflow", "describe", "poor")
         #expect(described.contains("FAILED STEP") && described.contains("there is no"), "\(described)")
+        #expect(described.contains("on retry"), "\(described)")
         try Data().write(to: URL(filePath: till))
         #expect(try await desk.flotilla("workflow", "retry", "poor").hasPrefix("poor is "))
         #expect(try await desk.json("workflow", "result", "poor") == ["first", .string(till), "last"])

@@ -138,6 +138,27 @@ def test_the_error_of_an_agents_tool_names_its_step(node: BlockingNode, page: Br
     page.sees("Error in step tool:pay", "h2")
 
 
+def test_a_handled_failure_with_the_same_text_is_not_named_as_the_cause(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.outage, True, id="handled outage")
+    eventually(lambda: run.describe()["status"] == "failed")
+    visit(page, "handled outage")
+    assert page.texts(".critical h2") == ["Error in step pay"]
+    page.click("Retry")
+    page.sees("will run again", "dialog")
+    assert page.texts("dialog li") == ["pay"]
+    page.click("Close")
+
+
+def test_the_dialog_of_a_retry_lists_each_step_that_will_run_again(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.outage, False, id="outage")
+    eventually(lambda: run.describe()["status"] == "failed")
+    visit(page, "outage")
+    page.click("Retry")
+    page.sees("2 steps", "dialog")
+    assert sorted(page.texts("dialog li")) == ["lookup", "pay"]
+    page.click("Close")
+
+
 def test_a_failed_step_is_forked_and_retried(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.payment, id="payment")
     eventually(lambda: run.describe()["status"] == "failed")

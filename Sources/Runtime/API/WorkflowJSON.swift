@@ -85,6 +85,7 @@ package enum WorkflowJSON {
                     "attempts": .integer(Int64(step.attempts)), "failedAt": time(step.failedAt),
                 ]
                 if let nextAt = step.nextAt { members["nextAt"] = time(nextAt) }
+                if step.isRedoneByRetry == true { members["redoneByRetry"] = .bool(true) }
                 addEnd(output: nil, failure: step.failure, to: &members)
                 return .object(members)
             })

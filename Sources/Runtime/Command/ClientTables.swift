@@ -122,9 +122,9 @@ enum ClientTables {
         }
         var failed = TextTable(["FAILED STEP", "OCCURRENCE", "ATTEMPTS", "NEXT", "FAILURE"], rightAligned: [1, 2])
         for step in workflow["failedSteps"]?.elements ?? [] {
+            let next = step["redoneByRetry"] == nil ? cell(step, "nextAt") : "on retry"
             failed.add(
-                ["name", "occurrence", "attempts", "nextAt"].map { cell(step, $0) }
-                    + [cell(step["failure"], "message")])
+                ["name", "occurrence", "attempts"].map { cell(step, $0) } + [next, cell(step["failure"], "message")])
         }
         let hasFailed = workflow["failedSteps"]?.elements.isEmpty == false
         var running = TextTable(

@@ -139,6 +139,8 @@ public struct WorkflowDescription: Hashable, Codable, Sendable {
         public var nextAt: Int64?
         /// The failure of the last attempt.
         public var failure: WorkflowFailure
+        /// True if an operator's retry of the failed run starts this step over, and otherwise nil.
+        public var isRedoneByRetry: Bool?
     }
     /// The progress of a step that has no result yet.
     public struct Progress: Hashable, Codable, Sendable {
@@ -227,10 +229,12 @@ public struct WorkflowDescription: Hashable, Codable, Sendable {
         steps.sort {
             ($0.recordedAt, $0.name, $0.occurrence) < ($1.recordedAt, $1.name, $1.occurrence)
         }
+        let redone = Set(run.status == .failed ? run.planForRetry?.steps ?? [] : [])
         failedSteps = run.attempts.sorted().map { key, attempts in
             FailedStep(
                 name: key.name.text, occurrence: key.occurrence, attempts: Int(attempts.effort.attempt),
-                failedAt: attempts.failedAt, nextAt: attempts.nextAt, failure: attempts.failure)
+                failedAt: attempts.failedAt, nextAt: attempts.nextAt, failure: attempts.failure,
+                isRedoneByRetry: redone.contains(key) ? true : nil)
         }
         progress = run.progress.filter { !$0.value.value.isEmpty }.sorted { $0.key < $1.key }.map { key, progress in
             Progress(

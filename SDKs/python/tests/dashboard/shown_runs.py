@@ -171,6 +171,25 @@ async def failed_tool() -> None:
 
 
 @flotilla.workflow
+async def outage(is_handled: bool) -> None:
+    @flotilla.step
+    async def time_out() -> None:
+        raise TimeoutError("timed out")
+
+    async def branch(name: str, handles: bool) -> None:
+        try:
+            await time_out.options(name=name)()
+        except flotilla.StepFailed:
+            if not handles:
+                raise
+        finally:
+            await both.wait()
+
+    both = asyncio.Barrier(2)
+    await asyncio.gather(branch("pay", False), branch("lookup", is_handled))
+
+
+@flotilla.workflow
 async def transfer() -> None:
     @flotilla.step(at_most_once=True)
     async def wire() -> None:
@@ -194,4 +213,4 @@ async def transfer() -> None:
 
 
 WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown, chat, review]
-WORKFLOWS += [refunds, paid_refunds, withdrawal, handled_refund, long_talk, failed_tool, transfer]
+WORKFLOWS += [refunds, paid_refunds, withdrawal, handled_refund, long_talk, failed_tool, outage, transfer]

@@ -32,7 +32,7 @@ extension Schema {
             ]),
             "failedSteps": .list([
                 "name": .text, "occurrence": .whole, "attempts": .whole, "failedAt": .moment, "nextAt?": .moment,
-                "failure": failure,
+                "failure": failure, "redoneByRetry?": .flag,
             ]),
             "progress": .list([
                 "name": .text, "occurrence": .whole, "attempt": .whole, "owner": .whole, "recordedAt": .moment,

@@ -3,6 +3,7 @@
 import { ask, get, may, object, path, query } from "./api.js";
 import { offer } from "./dialogs.js";
 import { h } from "./dom.js";
+import { instant } from "./history.js";
 import { button, capital, plural, runLink, text } from "./parts.js";
 import { shortName } from "./rows.js";
 
@@ -14,7 +15,7 @@ const controls = {
   resume: [(run) => run.status === "paused", "Resumes the run after its last recorded step. If the code still differs from the history, the run pauses again."],
   cancel: [isOpen, "Requests cancellation. The workflow is notified, and may compensate its earlier steps."],
   terminate: [isOpen, "Terminates the run immediately. The workflow is not notified, and nothing is compensated."],
-  retry: [(run) => run.status === "failed", "Retries the run from the step that failed, even one that is at most once and may have had its effect. Earlier results are kept."],
+  retry: [(run) => run.status === "failed", "Redoes the failures that ended the run, also those of parallel steps and of children. A step runs again even if it is at most once and may have had its effect. Other results are kept."],
 };
 
 /// Buttons for what this run's status and the viewer's role allow. Resume and Retry are beside their causes.
@@ -58,11 +59,15 @@ export const acceptButton = (run, effect) => may("POST /v1/workflows/{id}/resume
   },
 }));
 
+/// The steps that a retry starts over, in the order of their failures.
+export const redoneSteps = (run) => run.failedSteps.filter((step) => step.redoneByRetry).sort((a, b) => instant(a.failedAt) - instant(b.failedAt));
+
 const continues = (verb) => ["resume", "retry"].includes(verb);
 
 const control = (run, verb, says) => offer({
   title: `${capital(verb)} ${run.id}`,
   says,
+  shows: verb === "retry" && stepList(redoneSteps(run), (count) => `${plural(count, "step")} of this run will run again:`),
   fields: continues(verb) ? [] : [{ name: "reason", label: "Reason", hint: "It is shown with the run." }],
   verb: verb === "cancel" ? "Cancel the run" : capital(verb),
   async run({ reason }) {
@@ -115,19 +120,23 @@ async function lastTold(run, kind) {
 export const forkFrom = (view, row) => may("POST /v1/workflows/{id}/fork") && button("Fork from here", () => fork(view.history.run, row, laterSteps(view, row)));
 
 const label = ({ name, occurrence }) => `${shortName(name)}${occurrence ? ` #${occurrence}` : ""}`;
-const laterStepsMax = 10;
+const listedStepsMax = 10;
+
+function stepList(steps, heading) {
+  const more = steps.length - listedStepsMax;
+  return steps.length > 0 && h("div", null,
+    h("p", null, heading(steps.length)),
+    h("ul", null,
+      steps.slice(0, listedStepsMax).map((step) => h("li", null, h("bdi", null, label(step)))),
+      more > 0 && h("li.quiet", null, `and ${more.toLocaleString()} more`)));
+}
 
 /// A fork cuts the history where its step has ended. A slower parallel step is dropped too, although its row is above.
 function laterSteps({ rows, history }, { event }) {
   // A step with a shortened name only emits an agent's event.
   const isWork = ({ kind, name, failure }) => kind === "step" && !failure && shortName(name) === name;
   const steps = rows.filter((row) => row.event?.index > event?.index && isWork(row));
-  const more = steps.length - laterStepsMax;
-  return steps.length > 0 && h("div", null,
-    h("p", null, `${history.isWhole ? "" : "At least "}${plural(steps.length, "other finished step")} may run again:`),
-    h("ul", null,
-      steps.slice(0, laterStepsMax).map((row) => h("li", null, h("bdi", null, label(row)))),
-      more > 0 && h("li.quiet", null, `and ${more.toLocaleString()} more`)));
+  return stepList(steps, (count) => `${history.isWhole ? "" : "At least "}${plural(count, "other finished step")} may run again:`);
 }
 
 const fork = (run, event, shows, generated = newID("fork")) => offer({

@@ -133,4 +133,5 @@ export function text(value, indent = "") {
 
 export const json = (value) => h("pre", { tabindex: 0 }, text(value));
 
-export const failureText = (failure) => `${failure.type}: ${failure.message}`;
+/// The message of an agent's failed call begins with the class of its error.
+export const failureText = (failure) => (failure.type === "AgentCallFailed" ? failure.message : `${failure.type}: ${failure.message}`);

@@ -1,6 +1,6 @@
 // Why a run has failed, is paused or waits, and what can be done about that.
 
-import { acceptButton, controlButton, forkFrom } from "./actions.js";
+import { acceptButton, controlButton, forkFrom, redoneSteps } from "./actions.js";
 import { approvalOf, approvals } from "./approvals.js";
 import { h } from "./dom.js";
 import { button, capital, failureText, localized, moment, runLink, runTime, text } from "./parts.js";
@@ -17,8 +17,9 @@ export function status(view) {
 function failed(run, view) {
   // The step of an agent's call names the error's class in its message.
   const cause = `${run.failure.type}: ${run.failure.message}`;
-  const step = view.rows.findLast(({ kind, failure }) =>
-    kind === "step" && failure && (failure.message ? cause.includes(failure.message) : failure.type === run.failure.type));
+  const isCause = ({ failure }) => (failure.message ? cause.includes(failure.message) : failure.type === run.failure.type);
+  const first = redoneSteps(run).find(isCause);
+  const step = first && view.rows.find(({ kind, name, occurrence }) => kind === "step" && name === first.name && occurrence === first.occurrence);
   return h("div.waits.critical", null,
     h("h2", null, step ? ["Error in step ", h("bdi", null, step.name)] : "Error"),
     h("p.cause", null, failureText(run.failure)),
