@@ -149,6 +149,13 @@ def test_a_handled_failure_with_the_same_text_is_not_named_as_the_cause(node: Bl
     page.click("Close")
 
 
+def test_a_cause_is_named_although_a_retry_would_not_redo_it(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.cleaned_up, id="cleaned up")
+    eventually(lambda: run.describe()["status"] == "failed")
+    visit(page, "cleaned up")
+    assert page.texts(".critical h2") == ["Error in step parse"]
+
+
 def test_the_dialog_of_a_retry_lists_each_step_that_will_run_again(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.outage, False, id="outage")
     eventually(lambda: run.describe()["status"] == "failed")

@@ -171,6 +171,16 @@ async def failed_tool() -> None:
 
 
 @flotilla.workflow
+async def cleaned_up() -> None:
+    try:
+        await flotilla.step(int, name="parse")("none")
+    except flotilla.StepFailed as failure:
+        await echo(0)
+        problem = RuntimeError(str(failure))
+    raise problem
+
+
+@flotilla.workflow
 async def outage(is_handled: bool) -> None:
     @flotilla.step
     async def time_out() -> None:
@@ -213,4 +223,4 @@ async def transfer() -> None:
 
 
 WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown, chat, review]
-WORKFLOWS += [refunds, paid_refunds, withdrawal, handled_refund, long_talk, failed_tool, outage, transfer]
+WORKFLOWS += [refunds, paid_refunds, withdrawal, handled_refund, long_talk, failed_tool, cleaned_up, outage, transfer]

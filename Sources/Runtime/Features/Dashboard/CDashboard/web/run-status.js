@@ -18,7 +18,10 @@ function failed(run, view) {
   // The step of an agent's call names the error's class in its message.
   const cause = `${run.failure.type}: ${run.failure.message}`;
   const isCause = ({ failure }) => (failure.message ? cause.includes(failure.message) : failure.type === run.failure.type);
-  const first = redoneSteps(run).find(isCause);
+  // A retry may redo no step, as after compensation. The error's text is then the only evidence.
+  const [redone, matches] = [redoneSteps(run), run.failedSteps.filter(isCause)];
+  const hasOtherSuspect = matches.length > 1 || view.rows.some((row) => row.kind === "child" && row.ending);
+  const first = redone.length || hasOtherSuspect ? redone.find(isCause) : matches[0];
   const step = first && view.rows.find(({ kind, name, occurrence }) => kind === "step" && name === first.name && occurrence === first.occurrence);
   return h("div.waits.critical", null,
     h("h2", null, step ? ["Error in step ", h("bdi", null, step.name)] : "Error"),
