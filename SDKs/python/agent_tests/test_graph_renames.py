@@ -630,15 +630,30 @@ async def test_an_operator_may_accept_an_edit_of_some_items_of_a_fan_out(ledger,
     caplog.clear()
 
 
-async def test_a_deploy_may_edit_the_input_of_one_of_the_nodes_of_a_fan_out(ledger, caplog):
-    def build(prompts):
+async def test_a_replaced_item_is_noticed_if_it_is_the_only_one_for_its_node(caplog):
+    def build(names):
         builder = StateGraph(dict)
-        for name in prompts:
-            builder.add_node(name, flotilla.step(lambda state: ledger.append(state["prompt"]), name=name))
-        sends = [Send(name, {"prompt": prompt}) for name, prompt in prompts.items()]
+        for node in names:
+            builder.add_node(node, flotilla.step(lambda state: None, name=node))
+        sends = [Send(node, {"name": name}) for node, name in names.items()]
         return builder.add_conditional_edges(START, lambda state: sends)
 
-    async with deployment(build, {"a": "Shorten", "b": "Check"}, {"a": "Shorten", "b": "Check well"}) as run:
-        await run.result(timeout=30)
-    assert sorted(ledger) == ["Check", "Shorten"]
+    async with deployment(build, {"mail": "ann", "sms": "bob"}, {"mail": "ann", "sms": "eve"}) as run:
+        assert "another item" in await reason_for_pause(run)
+    caplog.clear()
+
+
+async def test_a_replaced_item_is_noticed_if_its_neighbors_were_replaced_too(caplog):
+    mail = flotilla.step(lambda state: None, name="mail")
+
+    def build(names):
+        async def work(state):
+            if state["name"] in (names[0], names[3]):
+                await sequence(dict, mail).compile().ainvoke(state)
+
+        sends = [Send("work", {"name": name}) for name in names]
+        return StateGraph(dict).add_node(work).add_conditional_edges(START, lambda state: sends)
+
+    async with deployment(build, "abcdef", "abXYZf") as run:
+        assert "another item" in await reason_for_pause(run)
     caplog.clear()

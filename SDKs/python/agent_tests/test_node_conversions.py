@@ -60,8 +60,11 @@ def nodes(effects):
         return subgraph
 
     service, subgraph = Service(), sequence(dict, with_other_step).compile()
+    subgraphs = {"mail": subgraph}
     return {
         "returned subgraph": with_returned_subgraph,
+        "def": lambda state: subgraph,
+        "def with table": lambda state: subgraphs["mail"],
         "decorated": decorated,
         "service": with_service,
         "object": service,
@@ -95,6 +98,8 @@ def converted(before, after, effects, later_visits=0):
         ("step", "other step"),
         ("subgraph", "step"),
         ("returned subgraph", "step"),
+        ("def", "step"),
+        ("step", "def with table"),
     ],
 )
 async def test_a_run_pauses_once_before_the_node_repeats_its_work(before, after, caplog):

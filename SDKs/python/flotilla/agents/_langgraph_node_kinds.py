@@ -2,20 +2,24 @@
 
 import functools
 import inspect
+import itertools
 import types
 import typing
 import weakref
 from collections.abc import Collection
 from typing import Any
 
+from langchain_core.runnables import Runnable
 from langgraph._internal._runnable import RunnableCallable
+from langgraph.func import _TaskFunction
 
 from .._steps import Step
 from ._outlines import is_of_application
 from ._sources import free_value
 
 _FUNCTIONS_MAX = 20
-_called = weakref.WeakKeyDictionary[RunnableCallable, list[str]]()
+_TABLE_MAX = 100
+_called = weakref.WeakKeyDictionary[RunnableCallable, list[str] | None]()
 
 
 def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
@@ -34,14 +38,22 @@ def step_name(runnable: object) -> str | None:
 
 
 def called_steps(runnable: object) -> list[str] | None:
-    """Returns the steps that a node or its helpers name, or None if it is a step or cannot await one."""
+    """Returns the steps that a node or its helpers name, or None if it is a step or cannot cause one."""
     if type(runnable) is not RunnableCallable:
         return []
-    if runnable.func is not None or step_name(runnable) is not None:
+    if step_name(runnable) is not None:
         return None
     if runnable not in _called:
-        _called[runnable] = sorted(_steps_in(bound_function(runnable).func))
+        named = _named_by(bound_function(runnable).func)
+        steps = sorted({each.name for each in named if issubclass(type(each), Step)})
+        _called[runnable] = steps if runnable.func is None or any(map(_needs_no_await, named)) else None
     return _called[runnable]
+
+
+def _needs_no_await(value: Any) -> bool:
+    """Whether a plain `def` can start it: LangGraph invokes a `Runnable` that a node returns, perhaps from a table."""
+    items = itertools.islice(value.values(), _TABLE_MAX) if type(value) is dict else [value]
+    return any(issubclass(type(each), Runnable | _TaskFunction) for each in items)
 
 
 def _members(holder: object, names: Collection[str]) -> list[object]:
@@ -54,21 +66,19 @@ def _members(holder: object, names: Collection[str]) -> list[object]:
     return [each.__func__ if type(each) in (staticmethod, classmethod) else each for each in found]
 
 
-def _steps_in(node: Any) -> set[str]:
+def _named_by(node: Any) -> list[Any]:
     """Follows the application's functions, and the methods of the node's object."""
     owner = node.__self__ if inspect.ismethod(node) else node
     pending: list[Any] = [node.__func__] if inspect.ismethod(node) else [node, *_members(node, ["__call__"])]
-    steps, seen = set[str](), set[types.CodeType]()
+    seen = set[types.CodeType]()
     for each in pending:
-        if issubclass(type(each), Step):
-            steps.add(each.name)
-        elif type(each) is types.FunctionType and each.__code__ not in seen and len(seen) < _FUNCTIONS_MAX:
+        if type(each) is types.FunctionType and each.__code__ not in seen and len(seen) < _FUNCTIONS_MAX:
             seen.add(code := each.__code__)
             values = [free_value(each, name) for name in (*code.co_names, *code.co_freevars)]
             values += [item for holder in (owner, *values) for item in _members(holder, code.co_names)]
             # Only a coroutine can await a step.
             pending += [item for item in values if type(item) is not types.FunctionType or _is_own_coroutine(item)]
-    return steps
+    return pending
 
 
 def _is_own_coroutine(function: types.FunctionType) -> bool:

@@ -15,7 +15,7 @@ from langgraph.types import Send
 from .._execution import in_workflow
 from ._aliases import containers_by_id
 from ._langgraph_inputs import digest_of_member, members_of
-from ._replay import local
+from ._replay import digest, local
 
 _MEMBERS_MAX = 4
 _prepare: Any = _algo.prepare_push_task_send
@@ -36,6 +36,8 @@ class _FanOut:
         self.inputs = [members_of(each.arg) if isinstance(each, Send) else {} for each in sends]
         self._columns: dict[str, list[str]] = {}
         self._known: dict[str, set[str]] = {}
+        #: By a recorded `version` and a member: whether branches have kept their marks, or lost them.
+        self.fates = collections.defaultdict[tuple[str, str], set[bool]](set)
 
     def column(self, name: str) -> list[str]:
         """Returns the digest of a member in each branch."""
@@ -67,16 +69,9 @@ class _FanOut:
         return {name: self.column(name)[place] for name in self.names}
 
     @functools.cached_property
-    def neighbors(self) -> dict[int, set[int]]:
-        """For each branch, the previous and the next one that go to the same node."""
-        groups = collections.defaultdict[object, list[int]](list)
-        for place, each in enumerate(self._sends):
-            groups[getattr(each, "node", None)].append(place)
-        return {
-            place: {group[index - 1], group[(index + 1) % len(group)]} - {place}
-            for group in groups.values()
-            for index, place in enumerate(group)
-        }
+    def version(self) -> str:
+        """Stands for the marks of all branches."""
+        return digest([*map(self.column, self.names)])[:8]
 
 
 def _branches() -> dict[str, tuple[_FanOut, int]]:
@@ -108,17 +103,22 @@ class Branches:
     def marks(self) -> Marks:
         return [[len(fan_out.inputs), fan_out.marks(place)] for fan_out, place in self._places]
 
-    def neighbors(self) -> list[list[dict[str, str]]]:
-        """Returns their marks, for each fan-out. A record needs those because the neighbors may have no records."""
-        return [[*map(fan_out.marks, sorted(fan_out.neighbors[place]))] for fan_out, place in self._places]
+    def surroundings(self) -> list[list[Any]]:
+        """Returns each fan-out's version, and the marks of the adjacent branches, which may have no records."""
+        return [
+            [fan_out.version, *(fan_out.marks((place + offset) % len(fan_out.inputs)) for offset in (-1, 1))]
+            for fan_out, place in self._places
+        ]
 
-    def have_replaced_item(self, recorded: Marks, neighbors: list[list[dict[str, str]]]) -> bool:
-        """Whether a record's branch has lost a mark that a neighbor has kept. An edit usually changes all of them."""
-        return any(
-            not fan_out.has(name, mark) and any(fan_out.has(name, each[name]) for each in others)
-            for (fan_out, _), (_, marks), others in zip(self._places, recorded, neighbors, strict=False)
-            for name, mark in marks.items()
-        )
+    def have_replaced_item(self, recorded: Marks, surroundings: list[list[Any]]) -> bool:
+        """Takes a record. Returns whether only some branches have lost their marks. An edit usually changes all."""
+        for (fan_out, _), (_, own), (version, *others) in zip(self._places, recorded, surroundings, strict=False):
+            for name in own if version != fan_out.version else ():
+                fates = fan_out.fates[version, name]
+                fates |= {fan_out.has(name, marks[name]) for marks in (own, *others)}
+                if len(fates) > 1:
+                    return True
+        return False
 
     def replace_others(self, recorded: Marks) -> bool:
         """Whether marks are those of other branches. A deploy, a clock or a random value may just have changed them."""

@@ -126,7 +126,7 @@ class _NodeCall:
         #: Whether the input is an object of the state, such as a job, which the update cannot name.
         self._is_sent = not (self._is_task or self._router) and self._branches.has_object_of_state()
         self._is_disposable = not self._is_sent and _is_disposable(node, next(iter(given.values()), None))
-        self._marks, self._neighbors = self._branches.marks(), self._branches.neighbors()
+        self._marks, self._surroundings = self._branches.marks(), self._branches.surroundings()
         self._given, self._key = given, next(iter(given), "")
         self._whole = given.get(self._key)
         is_divisible = self._is_disposable and self._key.isdigit() and has_members(self._whole)
@@ -179,16 +179,16 @@ class _NodeCall:
 
     def _check_branch(self, recorded: dict[str, Any]) -> None:
         """The engine matches calls by their order if a deploy has changed their arguments."""
-        marks, input, *neighbors = recorded.get("branch", ([], None))
+        marks, input, *surroundings = recorded.get("branch", ([], None))
         if self._branches.replace_others(marks) and input != self._input:
             required("a node").doubt(
                 f"step '{self._step.name}' would get an outcome that was recorded for another parallel branch, because "
                 "a deploy has changed both the input and the order of their calls"
             )
-        if self._branches.have_replaced_item(marks, neighbors):
+        if self._branches.have_replaced_item(marks, surroundings):
             required("a node").doubt(
-                f"step '{self._step.name}' would get the outcome of another item, because a deploy has replaced one "
-                "in its fan-out; that is right only if it is the same item in another form"
+                f"a deploy has changed some items in the fan-out of step '{self._step.name}', so one may get the "
+                "outcome of another item; that is right only if they are the same items in another form"
             )
 
     def _recording_step(self, injected: dict[str, Any]) -> Step[..., Any]:
@@ -272,7 +272,7 @@ class _NodeCall:
         commands, places = copies.with_references(commands)
         recorded = {_KEY: self._place} | _dump(name, commands.update if isinstance(commands, _Update) else commands)
         links = links_in(result, copies.copies, has_references)
-        branch = [self._marks, self._input, *self._neighbors] if self._marks else None
+        branch = [self._marks, self._input, *self._surroundings] if self._marks else None
         details = {"edits": edits, "places": places, "ids": ids, "links": links, "names": names, "branch": branch}
         details["fields"] = fields
         recorded |= {"members": self._names} if edits or links else {}
