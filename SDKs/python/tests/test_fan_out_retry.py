@@ -172,3 +172,46 @@ async def test_a_retry_after_a_bug_keeps_the_cancellation_of_an_at_most_once_ste
         if not is_deliberate:
             await (await run.fork("charge")).result()
             assert started.count("charge") == 2
+
+
+@pytest.mark.parametrize("cleans_up", [False, True])
+@pytest.mark.parametrize("names", [("bad", "ann"), ("ann", "bad"), ("ann", "bad", "bob")])
+async def test_an_unknown_outcome_does_not_interrupt_the_at_most_once_step_that_a_retry_redoes(names, cleans_up):
+    paid, is_down = [], True
+
+    @flotilla.step(at_most_once=True)
+    async def pay(name: str) -> None:
+        async def have_others_paid():
+            return len(paid) == len(names) - 1
+
+        if is_down and name == "bad":
+            await until(have_others_paid)
+            raise ValueError("down")
+        paid.append(name)
+        await asyncio.sleep(3600 if is_down else 0.3)
+
+    async def branch(name):
+        try:
+            await pay(name)
+        finally:
+            if cleans_up:
+                await echo(name)
+
+    @flotilla.workflow
+    async def payout() -> None:
+        async with asyncio.TaskGroup() as group:
+            for name in names:
+                group.create_task(branch(name))
+
+    async with node_with(payout) as node:
+        run = await node.start(payout)
+        for _ in names:
+            with pytest.raises(flotilla.RunFailed):
+                await run.result()
+            is_down = False
+            await run.retry()
+            with contextlib.suppress(flotilla.RunFailed):
+                await run.result()
+                break
+        await run.result()
+    assert sorted(paid) == sorted([*names, *(each for each in names if each != "bad")])

@@ -26,7 +26,7 @@ extension RunExecution {
     private func repeatAttempts(
         at step: StepKey, _ call: StepCall, _ scope: BranchScope, _ body: (StepContext) async throws -> [UInt8]
     ) async throws -> (PendingCall.Reply, (any Error)?) {
-        let isOverdue = outlastsOverdueTimer(step, scope)
+        let isOverdue = outlastsOverdueTimer(step, scope) || call.runs == .atMostOnce && isRedoneAfterLoss(step)
         releaseReceipts(hasReplayed: true)
         try recordOldSDKPatches()
         try await untilWritten()
@@ -115,6 +115,12 @@ extension RunExecution {
             $0.scheduler.isInDoubtAfterTimeout(call, hasFired: hasFired)
                 || $0.scheduler.calls[call]?.traits.followsTimelyMessage == true
         }
+    }
+
+    /// Whether a retry redoes the step beside a lost one. That one's error may arrive late, after its branch's cleanup.
+    private func isRedoneAfterLoss(_ step: StepKey) -> Bool {
+        recorded.isBaselineOfRetry && recorded.isMarked(.redone, step)
+            && state.withLock { $0.scheduler.lostSteps.hasHadAny }
     }
 
     /// Messages that have waited are delivered without a gap, so a later one can cancel the step of an earlier one.

@@ -176,11 +176,13 @@ extension RunExecution {
         traits.hasResult = call.hasResult?(step) == true
         traits.awaitsDispatch = call.policy?.awaitsDispatch == true
         traits.runsAtMostOnce = call.runs == .atMostOnce
+        traits.isLost =
+            traits.runsAtMostOnce && hasBegun(attempt: Int(recorded.attempts[step]?.effort.attempt ?? 0) + 1, at: step)
         guard recorded.interruptedAt != 0, !Task.isCancelled else { return traits }
         let tried = recorded.attempts[step]
         traits.wasInDoubt = tried != nil && recorded.steps[ReplayMarker(.inDoubt, RecordKey(.step, step)).key] != nil
         if call.runs == .atMostOnce {
-            traits.isInDoubt = hasBegun(attempt: Int(tried?.effort.attempt ?? 0) + 1, at: step)
+            traits.isInDoubt = traits.isLost
         } else if call.policy?.isCancelledWithRun != true {
             traits.isInDoubt = tried?.nextAt ?? .min <= recorded.interruptedAt
             traits.keepsRetrying = call.policy != nil && followsRelease4

@@ -61,6 +61,8 @@ struct PendingCall {
         /// The call is an undo step, and the history lacks its start.
         var isNewUndo = false
         var runsAtMostOnce = false
+        /// The call is one of the `LostSteps`.
+        var isLost = false
         var overdue: OverdueWait?
         /// The call is the timer of a timeout that expired before this execution.
         var hasExpired = false

@@ -35,6 +35,7 @@ struct ReplayScheduler {
     private var completedChildren = 0
     private var untakenChildren = OrderedMap<UInt64, RecordKey>()
     private var undoStarts = UndoStarts()
+    private(set) var lostSteps = LostSteps()
     /// The number of reads and writes that nothing may overtake, such as that of an outcome from the archive.
     private var openReads = 0
     /// The number of calls of the kind `record`.
@@ -104,6 +105,7 @@ extension ReplayScheduler {
         var known = known ?? (early.isEmpty ? nil : early.removeValue(forKey: key))
         if key.kind == .receipt { known = inbox.wait(key.key) }
         var traits = traits
+        traits.isLost = traits.isLost && known == nil
         traits.followsNewMessage = hasNewMessage && kind == .step && !Task.isCancelled
         traits.followsTimelyMessage = traits.followsNewMessage && overdue.first != nil
         let mayBeLate = key.kind == .receipt && (traits.overdue != nil || overdue.first != nil)
@@ -119,7 +121,8 @@ extension ReplayScheduler {
             }
             // An earlier call that may pause the run is admitted first.
             if known == nil, kind == .step, ready.first == nil, !isReplay, key.key != .continuation || !isContinuing,
-                traits.madeAt == nil || new.first == nil, undoStarts.isEmpty, !isShuttingDown, expiredTimeouts == 0
+                traits.madeAt == nil || new.first == nil, undoStarts.isEmpty, !isShuttingDown, expiredTimeouts == 0,
+                lostSteps.isEmpty, !traits.isLost
             {
                 insert(key, kind, traits, nil, nil, nil, .started)
                 return .begin
@@ -182,6 +185,7 @@ extension ReplayScheduler {
         }
         if let wait = traits.overdue { overdue.insert(key, for: Deadline(time: wait.deadline, number: lastNumber)) }
         if traits.isNewUndo, known == nil { undoStarts.insert(key, number: lastNumber) }
+        if traits.isLost { lostSteps.insert(key, number: lastNumber) }
         if let watcher, known == nil { watchers.insert(watcher, of: lastNumber) }
     }
 
@@ -230,6 +234,7 @@ extension ReplayScheduler {
         }
         if let wait = call.traits.overdue { overdue.remove(Deadline(time: wait.deadline, number: call.number)) }
         if call.traits.isNewUndo { undoStarts.remove(call.number) }
+        if call.traits.isLost { lostSteps.remove(call.number) }
         if let watcher = call.watcher { watchers.remove(watcher, of: call.number) }
         if key.kind == .receipt { leaveMailbox(key.key) }
         if case .waiting(let time?) = call.phase { deadlines.remove(Deadline(time: time, number: call.number)) }
@@ -241,7 +246,7 @@ extension ReplayScheduler {
         let waiters = calls.members.map(\.value).sorted { $0.number < $1.number }.flatMap { $0.waiters.map(\.waiter) }
         (calls, ready, new, deadlines) = (BucketedMap(), OrderedMap(), OrderedMap(), OrderedMap())
         (watchers, overdue, openRecords, expiredTimeouts) = (CallWatchers(), OrderedMap(), 0, 0)
-        (completedChildren, untakenChildren, backlog) = (0, OrderedMap(), nil)
+        (completedChildren, untakenChildren, backlog, lostSteps) = (0, OrderedMap(), nil, LostSteps())
         return waiters
     }
 
@@ -478,23 +483,6 @@ extension ReplayScheduler {
 // MARK: When the function is idle
 
 extension ReplayScheduler {
-    enum Action {
-        case deliver([PendingCall.Waiter], PendingCall.Reply)
-        case work(@Sendable () -> Void)
-        /// Ends the wait at this time, and then calls `endRead`.
-        case expire(RecordKey, OverdueWait, at: Int64)
-        /// Records the position of the cancellation, with the steps that finish first.
-        case recordCancellation(runningSteps: [StepKey], at: Int64?)
-        /// Records the call that observes the cancellation under `SemanticsVersion.v1`.
-        case recordVersion1Cancellation(RecordKey)
-        /// The frozen function has no step left to wait for.
-        case drained
-        /// All calls wait for events that have not happened.
-        case none
-        /// A dry run has delivered everything that it can.
-        case settled
-    }
-
     /// - Parameter deliversTimers: even while the function is frozen.
     mutating func next(deliversTimers: Bool = false) -> Action {
         cancellation.noteIdle()
@@ -527,6 +515,11 @@ extension ReplayScheduler {
         guard !cancellation.isBeingRecorded, let (number, key) = isContinuing ? nextCleanup : nextToStart,
             !undoStarts.delays(number), !isShuttingDown || calls[key]?.kind != .step
         else { return .none }
+        if !lostSteps.isEmpty, undoStarts.isEmpty, let traits = calls[key]?.traits, traits.runsAtMostOnce,
+            !traits.isLost
+        {
+            return lostSteps.unstarted.first.map { begin($0.value, $0.key) } ?? .none
+        }
         return begin(key, number)
     }
 
@@ -623,6 +616,7 @@ extension ReplayScheduler {
     private mutating func begin(_ key: RecordKey, _ number: UInt64) -> Action {
         new.remove(number)
         if completedChildren > 0 { untakenChildren.remove(number) }
+        if !lostSteps.isEmpty { lostSteps.noteStart(number) }
         return calls.update(key) { $0.begin() } ?? .none
     }
 
