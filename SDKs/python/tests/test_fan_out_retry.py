@@ -174,9 +174,9 @@ async def test_a_retry_after_a_bug_keeps_the_cancellation_of_an_at_most_once_ste
             assert started.count("charge") == 2
 
 
-@pytest.mark.parametrize("cleans_up", [False, True])
+@pytest.mark.parametrize("reports", [False, True])
 @pytest.mark.parametrize("names", [("bad", "ann"), ("ann", "bad"), ("ann", "bad", "bob")])
-async def test_an_unknown_outcome_does_not_interrupt_the_at_most_once_step_that_a_retry_redoes(names, cleans_up):
+async def test_an_unknown_outcome_does_not_interrupt_the_at_most_once_step_that_a_retry_redoes(names, reports):
     paid, is_down = [], True
 
     @flotilla.step(at_most_once=True)
@@ -193,9 +193,10 @@ async def test_an_unknown_outcome_does_not_interrupt_the_at_most_once_step_that_
     async def branch(name):
         try:
             await pay(name)
-        finally:
-            if cleans_up:
-                await echo(name)
+        except flotilla.OutcomeUnknown:
+            if reports:
+                await echo.options(name=name)(0)
+            raise
 
     @flotilla.workflow
     async def payout() -> None:
@@ -215,3 +216,45 @@ async def test_an_unknown_outcome_does_not_interrupt_the_at_most_once_step_that_
                 break
         await run.result()
     assert sorted(paid) == sorted([*names, *(each for each in names if each != "bad")])
+
+
+async def test_a_redone_step_keeps_its_own_error_although_an_unknown_outcome_has_cancelled_its_branch():
+    starts = []
+
+    @flotilla.step(at_most_once=True)
+    async def pay(name: str) -> None:
+        async def have_both_started():
+            return len(starts) >= 2
+
+        starts.append(name)
+        await until(have_both_started)
+        await asyncio.sleep(3600 if name == "ann" else 0.3)
+        raise ValueError("declined")
+
+    @flotilla.step
+    async def report() -> None:
+        async def is_redone():
+            return starts.count("bad") == 2
+
+        await until(is_redone)
+
+    async def branch(name):
+        try:
+            await pay(name)
+        except flotilla.OutcomeUnknown:
+            await report()
+            raise
+
+    @flotilla.workflow
+    async def payout() -> None:
+        async with asyncio.TaskGroup() as group:
+            for name in ("bad", "ann"):
+                group.create_task(branch(name))
+
+    async with node_with(payout) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(payout)).result()
+        await run.retry()
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        assert (await run.describe())["failedSteps"][0]["failure"]["message"] == "declined"

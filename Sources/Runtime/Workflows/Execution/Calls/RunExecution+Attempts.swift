@@ -72,7 +72,7 @@ extension RunExecution {
             }
             let deadline = call.policy?.deadline(from: begunAt)
             let here = try self.heart(of: step, attempt: attempt, after: heart)
-            let (outcome, effort) = try await makeAttempt(
+            let (outcome, effort, wasInterrupted) = try await makeAttempt(
                 attempt, here, call, scope, until: deadline, isOverdue: isOverdue && attempt == first, body)
             switch outcome {
             case .success(let bytes):
@@ -88,6 +88,10 @@ extension RunExecution {
             case .failure(let error):
                 // A step that has saved its progress continues from there, and does not repeat its values.
                 if here.progress == nil { try await retract(here.withStreams { $0.retract() }) }
+                if Task.isCancelled, !wasInterrupted, call.runs == .atMostOnce, isRedoneAfterLoss(step) {
+                    let reply = try await end(step, with: failure(error, effort, nil))
+                    return (reply, error)
+                }
                 let reply = try await fail(error, of: step, effort, here, call, until: deadline)
                 guard case .begin = reply else { return (reply, error) }
                 (attempt, heart) = (attempt + 1, here)
@@ -154,15 +158,17 @@ extension RunExecution {
     private func makeAttempt(
         _ attempt: Int, _ heart: StepHeart, _ call: StepCall, _ scope: BranchScope, until deadline: Int64?,
         isOverdue: Bool, _ body: (StepContext) async throws -> [UInt8]
-    ) async throws -> (Result<[UInt8], any Error>, StepEffort) {
+    ) async throws -> (Result<[UInt8], any Error>, StepEffort, wasInterrupted: Bool) {
         let (step, policy) = (heart.step, call.policy)
         let (start, wallStart) = (environment.loop.now, environment.loop.wallNow)
         let context = stepContext(step, attempt: attempt, heart)
         let observesCancellation = policy?.isCancelledWithRun == true && listens(step)
         var inner = scope
         if semantics == .v2 { inner = BranchScope(step: StepScope(context, runs: call.runs), headers: scope.headers) }
+        var wasInterrupted = false
         func run() async -> Result<[UInt8], any Error> {
-            call.staysOnExecutor
+            defer { wasInterrupted = Task.isCancelled }
+            return call.staysOnExecutor
                 ? await outcomeInPlace(
                     of: body, context, policy, until: deadline, observesCancellation: observesCancellation)
                 : await self.outcome(
@@ -185,7 +191,7 @@ extension RunExecution {
         case .failure(let error) where error is AttemptNotStarted: break
         case .failure(let error): report(step, context, from: wallStart, error)
         }
-        return (outcome, StepEffort(attempt: UInt32(clamping: attempt), duration: duration))
+        return (outcome, StepEffort(attempt: UInt32(clamping: attempt), duration: duration), wasInterrupted)
     }
 
     /// Runs an attempt of a saga's step. In a cancelled run, the first branch that ends cancels the others. Their running
