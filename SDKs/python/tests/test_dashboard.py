@@ -149,11 +149,23 @@ def test_a_handled_failure_with_the_same_text_is_not_named_as_the_cause(node: Bl
     page.click("Close")
 
 
-def test_a_cause_is_named_although_a_retry_would_not_redo_it(node: BlockingNode, page: Browser) -> None:
+def test_a_step_that_a_retry_would_not_redo_is_only_a_hint(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.cleaned_up, id="cleaned up")
     eventually(lambda: run.describe()["status"] == "failed")
     visit(page, "cleaned up")
-    assert page.texts(".critical h2") == ["Error in step parse"]
+    page.sees("Step parse has failed with the same text.", ".critical")
+    assert page.texts(".critical h2, .critical button") == ["Error", "Retry", "Show the step"]
+
+
+def test_the_dialog_of_a_fork_lists_a_failed_step_that_may_have_had_its_effect(
+    node: BlockingNode, page: Browser
+) -> None:
+    run = node.start(runs.outage, False, id="forked outage")
+    eventually(lambda: run.describe()["status"] == "failed")
+    visit(page, "forked outage")
+    page.click("Fork from here")
+    page.sees("1 other step may run again", "dialog")
+    page.click("Close")
 
 
 def test_the_dialog_of_a_retry_lists_each_step_that_will_run_again(node: BlockingNode, page: Browser) -> None:

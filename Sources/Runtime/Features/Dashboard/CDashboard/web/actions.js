@@ -120,8 +120,6 @@ async function lastTold(run, kind) {
 export const forkFrom = (view, row) => may("POST /v1/workflows/{id}/fork") && button("Fork from here", () => fork(view.history.run, row, laterSteps(view, row)));
 
 const label = ({ name, occurrence }) => `${shortName(name)}${occurrence ? ` #${occurrence}` : ""}`;
-/// The failure of an at-most-once step that may have had its effect.
-const interruption = "the task of the step was cancelled while it ran";
 const listedStepsMax = 10;
 
 function stepList(steps, heading) {
@@ -134,11 +132,11 @@ function stepList(steps, heading) {
 }
 
 /// A fork cuts the history where its step has ended. A slower parallel step is dropped too, although its row is above.
-function laterSteps({ rows, history }, { event }) {
-  // A step with a shortened name only emits an agent's event.
-  const isWork = ({ kind, name, failure }) => kind === "step" && (!failure || failure.message === interruption) && shortName(name) === name;
-  const steps = rows.filter((row) => row.event?.index > event?.index && isWork(row));
-  return stepList(steps, (count) => `${history.isWhole ? "" : "At least "}${plural(count, "other finished or interrupted step")} may run again:`);
+function laterSteps({ rows, history }, own) {
+  // A failed or unfinished step may have had its effect too. One with a shortened name only emits an agent's event.
+  const isWork = ({ kind, name }) => kind === "step" && shortName(name) === name;
+  const steps = rows.filter((row) => row !== own && (!row.event || row.event.index > own.event?.index) && isWork(row));
+  return stepList(steps, (count) => `${history.isWhole ? "" : "At least "}${plural(count, "other step")} may run again:`);
 }
 
 const fork = (run, event, shows, generated = newID("fork")) => offer({

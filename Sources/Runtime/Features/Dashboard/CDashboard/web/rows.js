@@ -21,7 +21,7 @@ export const ownWaits = (run) => run.waits.filter(({ reason, name }) => !sdkReco
 export const isInternalKey = (key) => key[0] === "$" || /^approval:[0-9a-f]{32}$/.test(key);
 
 /// Leaves out the ID that ends the name of an approval, or of a step that only emits an agent's event.
-export const shortName = (name) => name.replace(/((?:^|\/)(?:approval(?::.*|_request|_answer|_withdrawal)|tool_error)):[0-9a-f]{16,32}([#:]\d+)?$/s, "$1");
+export const shortName = (name) => name.replace(/((?:^|\/)(?:approval(?::.*|_request|_answer|_withdrawal|_renewal)|tool_error)):[0-9a-f]{16,32}([#:]\d+)?$/s, "$1");
 
 const split = (name) => /^([^/]*)\/?(.*)$/s.exec(name).slice(1);
 

@@ -18,15 +18,16 @@ function failed(run, view) {
   // The step of an agent's call names the error's class in its message.
   const cause = `${run.failure.type}: ${run.failure.message}`;
   const isCause = ({ failure }) => (failure.message ? cause.includes(failure.message) : failure.type === run.failure.type);
-  // A retry may redo no step, as after compensation. The error's text is then the only evidence.
-  const [redone, matches] = [redoneSteps(run), run.failedSteps.filter(isCause)];
-  const hasOtherSuspect = matches.length > 1 || view.rows.some((row) => row.kind === "child" && row.ending);
-  const first = redone.length || hasOtherSuspect ? redone.find(isCause) : matches[0];
+  const redone = redoneSteps(run);
+  // A retry may redo no step, as after compensation. An equal text is then only a hint.
+  const first = (redone.length ? redone : run.failedSteps).find(isCause);
   const step = first && view.rows.find(({ kind, name, occurrence }) => kind === "step" && name === first.name && occurrence === first.occurrence);
+  const isKnown = step && first.redoneByRetry;
   return h("div.waits.critical", null,
-    h("h2", null, step ? ["Error in step ", h("bdi", null, step.name)] : "Error"),
+    h("h2", null, isKnown ? ["Error in step ", h("bdi", null, step.name)] : "Error"),
     h("p.cause", null, failureText(run.failure)),
-    h("div.buttons", null, controlButton(run, "retry"), step && [forkFrom(view, step), button("Show the step", () => view.reveal(step))]));
+    step && !isKnown && h("p", null, "Step ", h("bdi", null, step.name), " has failed with the same text."),
+    h("div.buttons", null, controlButton(run, "retry"), isKnown && forkFrom(view, step), step && button("Show the step", () => view.reveal(step))));
 }
 
 function paused(run) {
