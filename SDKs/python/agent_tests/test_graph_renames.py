@@ -405,8 +405,9 @@ async def test_a_branch_does_not_get_the_record_of_another_after_an_added_step(a
     mail = flotilla.step(lambda state: ledger.append(state["name"]), name="mail")
 
     def build(is_new):
-        first = (enrich if added == "node" else caller_of(enrich)) if is_new else lambda state: state
-        branch = sequence(dict, first, mail, release).compile()
+        first = [("enrich", enrich if added == "node" else caller_of(enrich))] if is_new else []
+        nodes = [*first, ("mail", mail), ("release", release)]
+        branch = StateGraph(dict).add_sequence(nodes).add_edge(START, nodes[0][0]).compile()
 
         async def work(state):
             await branch.ainvoke(state)
@@ -447,11 +448,14 @@ async def test_a_step_that_a_deploy_adds_to_later_branches_pauses_no_replay(ledg
 
 
 async def test_a_deploy_may_add_a_step_to_branches_without_others(ledger, step_named, caplog):
-    def build(work):
-        builder = sequence(TypedDict("State", {"n": int}), step_named("load")).add_node("work", work)
-        return builder.add_conditional_edges("0", lambda state: [Send("work", {"n": n}) for n in range(2)])
+    def build(added):
+        builder = sequence(TypedDict("State", {"n": int}), step_named("load")).add_node("work", lambda state: None)
+        if added:
+            builder.add_node("mail", added)
+        sends = [Send(node, {"n": n}) for node in ("work", "mail")[: 1 + bool(added)] for n in range(2)]
+        return builder.add_conditional_edges("0", lambda state: sends)
 
-    async with deployment(build, lambda state: None, step_named("mail")) as run:
+    async with deployment(build, None, step_named("mail")) as run:
         await run.result(timeout=30)
     assert ledger == ["load", "mail", "mail"]
     caplog.clear()
@@ -656,4 +660,19 @@ async def test_a_replaced_item_is_noticed_if_its_neighbors_were_replaced_too(cap
 
     async with deployment(build, "abcdef", "abXYZf") as run:
         assert "another item" in await reason_for_pause(run)
+    caplog.clear()
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ([{"name": "ann"}, {"name": "bob", "trace": 1}], [{"name": "ann"}, {"name": "bob", "trace": 2}]),
+        ([{"name": name} for name in "abc"], [{"name": name} for name in "ab"]),
+    ],
+    ids=["optional member", "dropped item"],
+)
+async def test_no_item_counts_as_replaced_if_each_takes_its_own_record(before, after, ledger, caplog):
+    async with deployment(mailing(ledger), before, after) as run:
+        await run.result(timeout=30)
+    assert len(ledger) == len(before)
     caplog.clear()

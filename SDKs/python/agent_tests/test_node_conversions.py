@@ -59,12 +59,14 @@ def nodes(effects):
     async def with_returned_subgraph(state):
         return subgraph
 
+    def pick():
+        return subgraph
+
     service, subgraph = Service(), sequence(dict, with_other_step).compile()
-    subgraphs = {"mail": subgraph}
     return {
         "returned subgraph": with_returned_subgraph,
         "def": lambda state: subgraph,
-        "def with table": lambda state: subgraphs["mail"],
+        "def with helper": lambda state: pick(),
         "decorated": decorated,
         "service": with_service,
         "object": service,
@@ -74,7 +76,6 @@ def nodes(effects):
         "subgraph": sequence(dict, with_tool).compile(),
         "same step": with_same_step,
         "step": notify,
-        "pure": lambda state: {},
     }
 
 
@@ -99,7 +100,7 @@ def converted(before, after, effects, later_visits=0):
         ("subgraph", "step"),
         ("returned subgraph", "step"),
         ("def", "step"),
-        ("step", "def with table"),
+        ("step", "def with helper"),
     ],
 )
 async def test_a_run_pauses_once_before_the_node_repeats_its_work(before, after, caplog):
@@ -113,7 +114,7 @@ async def test_a_run_pauses_once_before_the_node_repeats_its_work(before, after,
 
 
 @pytest.mark.parametrize("is_reversed", [False, True])
-@pytest.mark.parametrize("other", ["same step", "decorated", "service", "object", "pure"])
+@pytest.mark.parametrize("other", ["same step", "decorated", "service", "object"])
 async def test_a_run_continues_if_nothing_can_repeat(other, is_reversed, caplog):
     async with converted(*((other, "step") if is_reversed else ("step", other)), effects := []) as run:
         await run.result(timeout=30)

@@ -2,24 +2,20 @@
 
 import functools
 import inspect
-import itertools
 import types
 import typing
 import weakref
 from collections.abc import Collection
 from typing import Any
 
-from langchain_core.runnables import Runnable
 from langgraph._internal._runnable import RunnableCallable
-from langgraph.func import _TaskFunction
 
 from .._steps import Step
 from ._outlines import is_of_application
 from ._sources import free_value
 
 _FUNCTIONS_MAX = 20
-_TABLE_MAX = 100
-_called = weakref.WeakKeyDictionary[RunnableCallable, list[str] | None]()
+_called = weakref.WeakKeyDictionary[RunnableCallable, list[str]]()
 
 
 def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
@@ -38,22 +34,15 @@ def step_name(runnable: object) -> str | None:
 
 
 def called_steps(runnable: object) -> list[str] | None:
-    """Returns the steps that a node or its helpers name, or None if it is a step or cannot cause one."""
+    """Returns the steps that a node or its helpers name, or None if it is a step."""
     if type(runnable) is not RunnableCallable:
         return []
     if step_name(runnable) is not None:
         return None
     if runnable not in _called:
         named = _named_by(bound_function(runnable).func)
-        steps = sorted({each.name for each in named if issubclass(type(each), Step)})
-        _called[runnable] = steps if runnable.func is None or any(map(_needs_no_await, named)) else None
+        _called[runnable] = sorted({each.name for each in named if issubclass(type(each), Step)})
     return _called[runnable]
-
-
-def _needs_no_await(value: Any) -> bool:
-    """Whether a plain `def` can start it: LangGraph invokes a `Runnable` that a node returns, perhaps from a table."""
-    items = itertools.islice(value.values(), _TABLE_MAX) if type(value) is dict else [value]
-    return any(issubclass(type(each), Runnable | _TaskFunction) for each in items)
 
 
 def _members(holder: object, names: Collection[str]) -> list[object]:

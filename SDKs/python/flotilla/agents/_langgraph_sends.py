@@ -112,10 +112,13 @@ class Branches:
 
     def have_replaced_item(self, recorded: Marks, surroundings: list[list[Any]]) -> bool:
         """Takes a record. Returns whether only some branches have lost their marks. An edit usually changes all."""
+        absent = digest_of_member(None)
         for (fan_out, _), (_, own), (version, *others) in zip(self._places, recorded, surroundings, strict=False):
             for name in own if version != fan_out.version else ():
                 fates = fan_out.fates[version, name]
-                fates |= {fan_out.has(name, marks[name]) for marks in (own, *others)}
+                # A branch without the member says nothing, and a lost neighbor may just have been dropped.
+                fates |= {fan_out.has(name, own[name])} if own[name] != absent else set()
+                fates |= {True for each in others if each[name] != absent and fan_out.has(name, each[name])}
                 if len(fates) > 1:
                     return True
         return False

@@ -120,8 +120,8 @@ class _Version:
                 continue
             if await decisions().fixed(f"converted node:{digest([own, node])}", execution.is_replaying, 0):
                 execution.doubt(
-                    f"node '{node}' {'is no step any more' if was_step else 'has become a step'}, so it would repeat "
-                    "its recorded work; keep the former node for open runs with flotilla.patched"
+                    f"node '{node}' {'is no step any more' if was_step else 'has become a step'}, so it may repeat "
+                    "its work; keep the former node for open runs with flotilla.patched"
                 )
         # Until here, a parallel branch must wait for the answer too.
         self._reached.add(node)
