@@ -82,3 +82,25 @@ async def test_a_generator_without_an_agent_stays_open():
 
     closed = []
     assert await result_of(ask, "hello") == []
+
+
+@pytest.mark.parametrize("method", ["astream", "astream_events"])
+async def test_the_cancellation_of_the_run_is_raised_from_the_loop(method):
+    async def pay() -> None:
+        """Pays."""
+
+    async def ask(script: str) -> None:
+        agent = create_agent(chat(), [tool(pay, needs_approval=True)])
+        try:
+            async for _ in getattr(agent, method)({"messages": [("user", script)]}):
+                pass
+        except flotilla.RunCancelled:
+            await flotilla.checkpoint("released", True)
+            raise
+
+    async with started(ask, "pay") as run:
+        await events_of(run, flotilla.agents.ApprovalRequest, 1)
+        await run.cancel()
+        with pytest.raises(flotilla.RunCancelled):
+            await run.result(timeout=30)
+        assert await run.checkpoints("released") == [True]

@@ -25,6 +25,7 @@ from .agents import (
     MODEL_RETRY,
     ToolCall,
     _langgraph_answers,
+    _langgraph_event_streams,
     _langgraph_hooks,
     _langgraph_ids,
     _langgraph_outputs,
@@ -65,6 +66,7 @@ _INPUTS = ("human", "user", "tool")
 _NO_USAGE = {"input_tokens": 0, "output_tokens": 0, "total_tokens": 0}
 
 _langgraph_answers.install()
+_langgraph_event_streams.install()
 _langgraph_hooks.install()
 _langgraph_ids.install()
 _langgraph_outputs.install()
