@@ -66,6 +66,45 @@ async def test_a_retry_asks_again_whatever_has_withdrawn_the_request(code):
         await flotilla.testing.replay([shop], await run.history())
 
 
+async def test_an_answer_to_a_withdrawn_request_does_not_count_after_a_retry():
+    @flotilla.step
+    async def flaky() -> None:
+        await has_asked.wait()
+        if errors:
+            raise errors.pop()
+
+    async def fail() -> None:
+        await flaky()
+
+    @flotilla.step
+    async def clean_up() -> None:
+        await has_answered.wait()
+
+    @flotilla.workflow(strict=True)
+    async def shop() -> bool:
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(fail())
+                asking = group.create_task(approval("pay"))
+        finally:
+            await clean_up()
+        return asking.result().approved
+
+    errors, has_asked, has_answered = [ValueError()], asyncio.Event(), asyncio.Event()
+    async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
+        (request,) = await events_of(run := await node.start(shop), count=1)
+        has_asked.set()
+        await events_of(run, ApprovalAnswer, 1)
+        await answer(run, request.id, True)
+        has_answered.set()
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        await answer(run, (await events_of(run, ApprovalRequest, 2))[1].id, False)
+        assert await run.result() is False
+        await flotilla.testing.replay([shop], await run.history())
+
+
 @pytest.mark.parametrize("remedy", ["roll back", "accept"])
 async def test_a_run_pauses_if_a_replay_asks_about_other_arguments(remedy):
     @flotilla.workflow

@@ -139,6 +139,24 @@ async def _outcome(id: str, decision: Awakeable[bool]) -> ApprovalAnswer:
 
 
 async def _request(name: str, arguments: object, call_id: str, timeout: Duration | None) -> ApprovalAnswer:
+    shown = recordable(arguments)
+    # The encoding sorts sets.
+    own = digest([origin.get(), parse(encode(shown))])
+    await _check_place(name, own)
+    while True:
+        # Some providers reuse the IDs of calls, and a late answer must not approve another call.
+        id = (await uuid(f"approval:{name}:{own}")).hex
+        decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
+        if (
+            outcome := await _answer_to(ApprovalRequest(id, call_id, name, shown, decision.token), decision)
+        ) is not None:
+            return outcome
+        own = id
+
+
+async def _answer_to(request: ApprovalRequest, decision: Awakeable[bool]) -> ApprovalAnswer | None:
+    """Returns None if the request was approved between its withdrawal and an operator's retry."""
+
     async def emit(event: Event) -> None:
         await shield(emit_in_step(f"{event.type}:{id}", event))
 
@@ -147,19 +165,12 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
         await checkpoint(f"approval:{id}", request.token)
         await events.emit(request)
 
-    shown = recordable(arguments)
-    # The encoding sorts sets.
-    own = digest([origin.get(), parse(encode(shown))])
-    await _check_place(name, own)
-    # Some providers reuse the IDs of calls, and a late answer must not approve another call.
-    id = (await uuid(f"approval:{name}:{own}")).hex
-    decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
-    request = ApprovalRequest(id, call_id, name, shown, decision.token)
+    id, outcome = request.id, None
     await shield(run_in_step(f"{request.type}:{id}", announce))
-    outcome = None
     try:
-        async with announcing_withdrawal(request):
-            outcome = await _outcome(id, decision)
+        async with announcing_withdrawal(request) as wait:
+            given = await _outcome(id, decision)
+            outcome = None if given.approved and wait.is_lapsed else given
     except asyncio.CancelledError:
         if outcome is not None and (execution := running()) and not execution.is_over:
             await emit(outcome)
@@ -169,7 +180,8 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
             # An operator's retry can undo the cancellation of a task, but not that of the run.
             await checkpoint(f"approval:{id}", "")
         raise
-    await emit(outcome)
+    if outcome is not None:
+        await emit(outcome)
     return outcome
 
 

@@ -6,6 +6,7 @@ record outlasts the retry, and then ends the condition while the wait is still o
 
 import asyncio
 import contextlib
+import dataclasses
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable
 
@@ -37,10 +38,18 @@ async def emit_in_step(name: str, *emitted: Event) -> None:
     await run_in_step(name, emit)
 
 
+@dataclasses.dataclass
+class Wait:
+    """The wait for an answer."""
+
+    #: Whether a retry has undone a withdrawal, and the replay still delivers what came before that retry.
+    is_lapsed: bool = False
+
+
 @contextlib.asynccontextmanager
-async def announcing_withdrawal(request: ApprovalRequest) -> AsyncIterator[None]:
+async def announcing_withdrawal(request: ApprovalRequest) -> AsyncIterator[Wait]:
     """Encloses the wait for an answer."""
-    execution = required("an approval")
+    execution, wait = required("an approval"), Wait()
     has_ended = is_withdrawn = False
     condition: Call | None = None
 
@@ -58,6 +67,11 @@ async def announcing_withdrawal(request: ApprovalRequest) -> AsyncIterator[None]
             if is_withdrawn:
                 withdrawal = ApprovalAnswer(request.id, False, "The request was withdrawn.")
                 await emit_in_step(f"approval_withdrawal:{request.id}:{retries}", withdrawal)
+            if not has_ended:
+                wait.is_lapsed = True
+                # A new step ends after all that was recorded earlier.
+                await emit_in_step(f"approval_renewal:{request.id}:{retries}")
+                wait.is_lapsed = False
             if has_ended:
                 return
             await emit_in_step(f"approval_request:{request.id}:{retries}", request)
@@ -65,7 +79,7 @@ async def announcing_withdrawal(request: ApprovalRequest) -> AsyncIterator[None]
     watcher = execution.create_task(shield(watch()))
     watcher.add_done_callback(lambda _: watcher.cancelled() or watcher.exception())
     try:
-        yield
+        yield wait
     except (asyncio.CancelledError, RunCancelled):
         is_withdrawn = True
         raise
