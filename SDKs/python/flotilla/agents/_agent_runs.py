@@ -146,6 +146,8 @@ class AgentRun:
         #: The cancellation of that scope ends the run, even in a task that the scope's own does not wait for.
         self._item = None if item.is_abandoned else item
         self._tools: list[_Tool] = []
+        #: The tasks that run a delegate outside any `_Tool`. A framework may cancel those without awaiting them.
+        self._delegates: list[asyncio.Task[Any]] = []
         #: The calls of its latest response whose errors the framework has got.
         self._failed: list[_Tool] = []
         #: The failed steps behind the error that the framework has raised.
@@ -222,6 +224,7 @@ class AgentRun:
         # LangGraph cancels a subgraph whose sibling has failed, so only the outer graph knows the reason.
         if is_cancelled and not is_aborted and (outer := self._running_outer()) is not None:
             outer._tools += self._tools
+            outer._delegates += self._delegates
             outer._failed += self._failed
             self._is_over = True
             return
@@ -242,6 +245,8 @@ class AgentRun:
                 for tool in tools:
                     tool.interrupt()
                 await asyncio.wait([tool.task for tool in tools])
+            if (is_cancelled or has_timed_out) and self._delegates and not self._execution.is_over:
+                await asyncio.wait(self._delegates)
         for check in self.check_calls, self.check_ending:
             if check is not None and isinstance(problem, Exception | None):
                 await check(problem)
@@ -348,6 +353,17 @@ async def agent_run(wrapper: object = None, *, is_loop: bool = False) -> AsyncIt
         run.wrapper, run.is_loop = wrapper, is_loop
         with run.entered():
             yield
+
+
+@contextlib.contextmanager
+def running_delegate() -> Iterator[None]:
+    """Makes a stopped agent wait for this task, in which a delegate ends its own tools."""
+    delegates = run._delegates if (run := _current.get()) else []
+    delegates.append(task := required("an agent").branch())
+    try:
+        yield
+    finally:
+        delegates.remove(task)
 
 
 def current_agent() -> AgentRun | None:

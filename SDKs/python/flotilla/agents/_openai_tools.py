@@ -46,7 +46,7 @@ from .._equal_values import has_zone
 from .._execution import in_workflow
 from .._steps import Retry
 from ..errors import WorkflowCodeError
-from ._agent_runs import ends_agent
+from ._agent_runs import ends_agent, running_delegate
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import (
@@ -107,11 +107,12 @@ async def _invoke_checked(*, function_tool: FunctionTool, context: ToolContext[A
     outer_turn.set(queue if queue and start == "step" else None)
     try:
         async with queue or behind_writers(context.context if is_inline else None, "timeout"):
-            if is_inline and not isinstance(function_tool.on_invoke_tool, Invoker):
+            if is_delegate := is_inline and not isinstance(function_tool.on_invoke_tool, Invoker):
                 leave_places()
-            return await _invoke_function_tool_with_metadata(
-                function_tool=running, context=context, arguments=arguments
-            )
+            with running_delegate() if is_delegate else contextlib.nullcontext():
+                return await _invoke_function_tool_with_metadata(
+                    function_tool=running, context=context, arguments=arguments
+                )
     except ToolTimeoutError as expiry:
         # A deploy may have changed the timeout.
         return await _timeout_result(function_tool, context, float(str(expiry)))
