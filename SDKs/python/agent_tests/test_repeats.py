@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import threading
+import time
 
 import agents
 import pydantic
@@ -573,3 +574,68 @@ async def test_the_log_names_a_tool_whose_result_a_failed_graph_lacks(caplog):
     async with flotilla.Node([shop], memory=True) as node:
         await (await node.start(shop)).result(timeout=20)
     assert "tool 'charge' finishes although its agent has failed" in caplog.text
+
+
+@pytest.mark.parametrize("action", ["append", "clear"])
+@pytest.mark.parametrize("writer", ["handler", "task"])
+async def test_a_turn_does_not_undo_the_write_of_a_task_that_began_after_its_read(writer, action):
+    transcript, note = flotilla.Transcript("messages", str), flotilla.Signal("note", None)
+
+    async def ask(_):
+        async def write() -> None:
+            await (transcript.append("note") if action == "append" else transcript.clear())
+            is_written.set()
+
+        await transcript.append("earlier")
+        items, is_written = await transcript.read(), asyncio.Event()
+        _ = note.handle(write) if writer == "handler" else asyncio.create_task(write())
+        await is_written.wait()
+        await update_transcript(transcript, [*items, "turn"])
+
+    async with started(ask) as run:
+        if writer == "handler":
+            await run.signal(note, None)
+        with pytest.raises(flotilla.RunFailed, match="since it was read"):
+            await run.result(timeout=30)
+
+
+async def test_a_summary_may_keep_what_a_helper_task_has_appended():
+    transcript = flotilla.Transcript("messages", str)
+
+    async def ask(_):
+        await transcript.append("earlier")
+        await transcript.read()
+        await asyncio.gather(transcript.append("question"))
+        await update_transcript(transcript, ["summary", "question"])
+        return await transcript.read()
+
+    assert await result_of(ask) == ["summary", "question"]
+
+
+async def test_a_stopped_agent_waits_for_the_blocking_tool_of_its_delegate():
+    def book() -> None:
+        """Books."""
+        has_begun.set()
+        is_stopped.wait(30)
+        time.sleep(0.5)
+        effects.append("booked")
+
+    @flotilla.step
+    async def await_start() -> None:
+        await asyncio.to_thread(has_begun.wait, 30)
+        is_stopped.set()
+
+    @flotilla.workflow
+    async def trip() -> None:
+        task = asyncio.create_task(openai_agents.run(outer, "ask"))
+        await await_start()
+        task.cancel()
+        await asyncio.wait([task])
+        await flotilla.step(effects.append, name="undo")("undone")
+
+    effects, has_begun, is_stopped = [], threading.Event(), threading.Event()
+    inner = runners.shop(tools=[openai_agents.tool(agents.function_tool(book, name_override="A1"))])
+    outer = runners.shop(tools=[inner.as_tool("ask", "Asks.")])
+    async with flotilla.Node([trip], memory=True) as node:
+        await (await node.start(trip)).result(timeout=30)
+    assert effects == ["booked", "undone"]

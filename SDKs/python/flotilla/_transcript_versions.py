@@ -21,6 +21,8 @@ class Knowledge:
     end: Sequence[object] = ()
     #: Whether the task has read that version, and has not updated the transcript since.
     is_read: bool = False
+    #: What other tasks have appended for it since. It may not know of those, as when a handler began after its read.
+    appended: list[object] = dataclasses.field(default_factory=list)
 
 
 #: Those of the running task and of the tasks that it works for, from the outermost.
@@ -51,15 +53,18 @@ class Versions:
 
     def note_read(self, items: Sequence[object]) -> None:
         own = self._own()
-        own.end = items[-1:]
+        own.end, own.appended = items[-1:], []
         own.version, own.is_read = self.current, True
         self._close(own)
         self._open.append(own)
 
-    def note_write(self) -> None:
-        """A task that has not read the transcript writes for the nearest one around it that has."""
+    def note_write(self, appended: Sequence[object], clears: bool) -> None:
+        """A task that has not read the transcript writes for the nearest one around it that has, unless it clears."""
+        own = self._tasks.get(asyncio.current_task() or self)
         for each in reversed([each for each in enclosing_readers.get() if each in self._known]):
-            each.version += each.version == self.current
+            if each is not own:
+                each.appended += appended
+            each.version += each.version == self.current and (each is own or not clears)
             if each.is_read:
                 break
         self.current += 1
@@ -76,7 +81,7 @@ class Versions:
         self._own().is_read = False
         for each in enclosing_readers.get():
             if each in self._known and not each.is_read:
-                each.version, each.end = self.current, items[-1:]
+                each.version, each.end, each.appended = self.current, items[-1:], []
 
 
 _versions = weakref.WeakKeyDictionary[object, collections.defaultdict[str, Versions]]()
