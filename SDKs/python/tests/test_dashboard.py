@@ -165,6 +165,8 @@ def test_the_dialog_of_a_fork_lists_a_failed_step_that_may_have_had_its_effect(
     visit(page, "forked outage")
     page.click("Fork from here")
     page.sees("1 other step may run again", "dialog")
+    named = page.texts(".critical h2")[0].split()[-1]
+    assert sorted([named, *page.texts("dialog li")]) == ["lookup", "pay"]
     page.click("Close")
 
 

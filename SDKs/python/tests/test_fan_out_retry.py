@@ -218,7 +218,8 @@ async def test_an_unknown_outcome_does_not_interrupt_the_at_most_once_step_that_
     assert sorted(paid) == sorted([*names, *(each for each in names if each != "bad")])
 
 
-async def test_a_redone_step_keeps_its_own_error_although_an_unknown_outcome_has_cancelled_its_branch():
+@pytest.mark.parametrize("times_out", [False, True])
+async def test_a_redone_step_keeps_only_its_own_error_if_an_unknown_outcome_has_cancelled_its_branch(times_out):
     starts = []
 
     @flotilla.step(at_most_once=True)
@@ -228,7 +229,7 @@ async def test_a_redone_step_keeps_its_own_error_although_an_unknown_outcome_has
 
         starts.append(name)
         await until(have_both_started)
-        await asyncio.sleep(3600 if name == "ann" else 0.3)
+        await asyncio.sleep(3600 if name == "ann" or (times_out and len(starts) > 2) else 0.3)
         raise ValueError("declined")
 
     @flotilla.step
@@ -240,7 +241,7 @@ async def test_a_redone_step_keeps_its_own_error_although_an_unknown_outcome_has
 
     async def branch(name):
         try:
-            await pay(name)
+            await pay.options(retry=flotilla.Retry(1, attempt_timeout=2 if times_out and name == "bad" else None))(name)
         except flotilla.OutcomeUnknown:
             await report()
             raise
@@ -257,4 +258,5 @@ async def test_a_redone_step_keeps_its_own_error_although_an_unknown_outcome_has
         await run.retry()
         with pytest.raises(flotilla.RunFailed):
             await run.result()
-        assert (await run.describe())["failedSteps"][0]["failure"]["message"] == "declined"
+        message = (await run.describe())["failedSteps"][0]["failure"]["message"]
+        assert message == ("the task of the step was cancelled while it ran" if times_out else "declined")

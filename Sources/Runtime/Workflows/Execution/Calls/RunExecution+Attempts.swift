@@ -88,11 +88,10 @@ extension RunExecution {
             case .failure(let error):
                 // A step that has saved its progress continues from there, and does not repeat its values.
                 if here.progress == nil { try await retract(here.withStreams { $0.retract() }) }
-                if Task.isCancelled, !wasInterrupted, call.runs == .atMostOnce, isRedoneAfterLoss(step) {
-                    let reply = try await end(step, with: failure(error, effort, nil))
-                    return (reply, error)
-                }
-                let reply = try await fail(error, of: step, effort, here, call, until: deadline)
+                let isOwn =
+                    !wasInterrupted && call.runs == .atMostOnce && !cancel.isMade
+                    && (error as? WorkflowError)?.code != .stepTimedOut && isRedoneAfterLoss(step)
+                let reply = try await fail(error, of: step, effort, here, call, until: deadline, keepsError: isOwn)
                 guard case .begin = reply else { return (reply, error) }
                 (attempt, heart) = (attempt + 1, here)
             }
@@ -261,12 +260,13 @@ extension RunExecution {
     }
 
     /// An attempt has failed.
+    /// - Parameter keepsError: even if the branch is cancelled, because the attempt has ended by itself.
     /// - Returns: `begin` for another one.
     private func fail(
         _ error: any Error, of step: StepKey, _ effort: StepEffort, _ heart: StepHeart, _ call: StepCall,
-        until deadline: Int64?
+        until deadline: Int64?, keepsError: Bool
     ) async throws -> PendingCall.Reply {
-        if Task.isCancelled {
+        if Task.isCancelled, !keepsError {
             let failure: WorkflowFailure = call.runs == .atMostOnce ? .interruptedStep : .cancelledStep
             return try await end(step, with: StepFailure(failure: failure, effort: effort))
         }
