@@ -66,7 +66,8 @@ async def test_a_retry_asks_again_whatever_has_withdrawn_the_request(code):
         await flotilla.testing.replay([shop], await run.history())
 
 
-async def test_an_answer_to_a_withdrawn_request_does_not_count_after_a_retry():
+@pytest.mark.parametrize("failures", [1, 2])
+async def test_an_answer_to_a_withdrawn_request_does_not_count_after_a_retry(failures):
     @flotilla.step
     async def flaky() -> None:
         await has_asked.wait()
@@ -78,29 +79,37 @@ async def test_an_answer_to_a_withdrawn_request_does_not_count_after_a_retry():
 
     @flotilla.step
     async def clean_up() -> None:
-        await has_answered.wait()
+        if not errors:
+            is_cleaning.set()
+            await has_answered.wait()
 
-    @flotilla.workflow(strict=True)
+    @flotilla.workflow
     async def shop() -> bool:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(fail())
                 asking = group.create_task(approval("pay"))
-        finally:
-            await clean_up()
+        except ExceptionGroup as failure:
+            await clean_up.options(name=f"clean up {str(failure.exceptions[0])[-1]}")()
+            raise
         return asking.result().approved
 
-    errors, has_asked, has_answered = [ValueError()], asyncio.Event(), asyncio.Event()
+    errors = [ValueError(number) for number in range(failures)]
+    has_asked, is_cleaning, has_answered = asyncio.Event(), asyncio.Event(), asyncio.Event()
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
         (request,) = await events_of(run := await node.start(shop), count=1)
         has_asked.set()
-        await events_of(run, ApprovalAnswer, 1)
+        for _ in range(failures - 1):
+            with pytest.raises(flotilla.RunFailed):
+                await run.result()
+            await run.retry()
+        await is_cleaning.wait()
         await answer(run, request.id, True)
         has_answered.set()
         with pytest.raises(flotilla.RunFailed):
             await run.result()
         await run.retry()
-        await answer(run, (await events_of(run, ApprovalRequest, 2))[1].id, False)
+        await answer(run, (await events_of(run, ApprovalRequest, failures + 1))[-1].id, False)
         assert await run.result() is False
         await flotilla.testing.replay([shop], await run.history())
 

@@ -193,7 +193,7 @@ def answer(run: Run[Any] | BlockingRun[Any], id: str, approved: bool, reason: st
     """Answers an `ApprovalRequest`. The model gets the `reason` of a denial. Await it unless the run is blocking.
 
     Raises `NotFound` for an unknown ID, and `AlreadyCompleted` after another answer, the timeout or the run's
-    cancellation. An answer to a request that the agent has withdrawn has no effect.
+    cancellation. An approval of a request that the agent has withdrawn has no effect.
     """
     if not isinstance(approved, bool):
         raise TypeError(f"approved must be True or False, not {approved!r}")

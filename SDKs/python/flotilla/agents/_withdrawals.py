@@ -67,12 +67,14 @@ async def announcing_withdrawal(request: ApprovalRequest) -> AsyncIterator[Wait]
             if is_withdrawn:
                 withdrawal = ApprovalAnswer(request.id, False, "The request was withdrawn.")
                 await emit_in_step(f"approval_withdrawal:{request.id}:{retries}", withdrawal)
-            if not has_ended:
-                wait.is_lapsed = True
-                # A new step ends after all that was recorded earlier.
-                await emit_in_step(f"approval_renewal:{request.id}:{retries}")
-                wait.is_lapsed = False
             if has_ended:
+                return
+            wait.is_lapsed = True
+            # A new step ends after all that was recorded earlier.
+            await emit_in_step(f"approval_renewal:{request.id}:{retries}")
+            wait.is_lapsed = False
+            # Another withdrawal needs its own record, for the next retry.
+            if has_ended and not is_withdrawn:
                 return
             await emit_in_step(f"approval_request:{request.id}:{retries}", request)
 
