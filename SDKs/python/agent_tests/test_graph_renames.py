@@ -676,3 +676,10 @@ async def test_no_item_counts_as_replaced_if_each_takes_its_own_record(before, a
         await run.result(timeout=30)
     assert len(ledger) == len(before)
     caplog.clear()
+
+
+@pytest.mark.parametrize(("before", "after"), [((None, "bob"), (None, "eve")), ((None, "bob"), ("eve", "bob"))])
+async def test_a_replaced_item_is_noticed_beside_or_in_place_of_none(before, after, ledger, caplog):
+    async with deployment(mailing(ledger), *([{"name": name} for name in each] for each in (before, after))) as run:
+        assert "another item" in await reason_for_pause(run)
+    caplog.clear()

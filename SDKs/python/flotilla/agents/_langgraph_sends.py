@@ -114,11 +114,16 @@ class Branches:
         """Takes a record. Returns whether only some branches have lost their marks. An edit usually changes all."""
         absent = digest_of_member(None)
         for (fan_out, _), (_, own), (version, *others) in zip(self._places, recorded, surroundings, strict=False):
-            for name in own if version != fan_out.version else ():
+            if version == fan_out.version:
+                continue
+            kept = {name for name, mark in own.items() if mark != absent and fan_out.has(name, mark)}
+            for name, mark in own.items():
                 fates = fan_out.fates[version, name]
-                # A branch without the member says nothing, and a lost neighbor may just have been dropped.
-                fates |= {fan_out.has(name, own[name])} if own[name] != absent else set()
-                fates |= {True for each in others if each[name] != absent and fan_out.has(name, each[name])}
+                if name in kept or not fan_out.has(name, mark):
+                    fates.add(name in kept)
+                # A lost neighbor may just have been dropped. One without the member matters only to an unknown branch.
+                if any(fan_out.has(name, each[name]) and not (kept and each[name] == absent) for each in others):
+                    fates.add(True)
                 if len(fates) > 1:
                     return True
         return False
