@@ -576,14 +576,19 @@ async def test_the_log_names_a_tool_whose_result_a_failed_graph_lacks(caplog):
     assert "tool 'charge' finishes although its agent has failed" in caplog.text
 
 
-@pytest.mark.parametrize("action", ["append", "clear"])
+@pytest.mark.parametrize("action", ["append", "append tuple", "clear", "update"])
 @pytest.mark.parametrize("writer", ["handler", "task"])
-async def test_a_turn_does_not_undo_the_write_of_a_task_that_began_after_its_read(writer, action):
-    transcript, note = flotilla.Transcript("messages", str), flotilla.Signal("note", None)
+async def test_a_turn_does_not_undo_the_write_of_a_task_that_began_after_its_read(writer, action, caplog):
+    transcript, note = flotilla.Transcript("messages"), flotilla.Signal("note", None)
 
     async def ask(_):
         async def write() -> None:
-            await (transcript.append("note") if action == "append" else transcript.clear())
+            await {
+                "append": lambda: transcript.append("note"),
+                "append tuple": lambda: transcript.append(("note",)),
+                "clear": transcript.clear,
+                "update": lambda: update_transcript(transcript, [*items, "note"]),
+            }[action]()
             is_written.set()
 
         await transcript.append("earlier")
@@ -597,6 +602,18 @@ async def test_a_turn_does_not_undo_the_write_of_a_task_that_began_after_its_rea
             await run.signal(note, None)
         with pytest.raises(flotilla.RunFailed, match="since it was read"):
             await run.result(timeout=30)
+    caplog.clear()
+
+
+async def test_a_summary_does_not_erase_an_append_that_is_under_way():
+    transcript = flotilla.Transcript("messages", str)
+
+    async def ask(_):
+        await transcript.append("earlier")
+        await asyncio.gather(update_transcript(transcript, ["summary"]), transcript.append("note"))
+
+    with pytest.raises(flotilla.RunFailed, match="since it was read"):
+        await result_of(ask)
 
 
 async def test_a_summary_may_keep_what_a_helper_task_has_appended():

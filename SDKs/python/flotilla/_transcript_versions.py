@@ -21,8 +21,10 @@ class Knowledge:
     end: Sequence[object] = ()
     #: Whether the task has read that version, and has not updated the transcript since.
     is_read: bool = False
-    #: What other tasks have appended for it since. It may not know of those, as when a handler began after its read.
-    appended: list[object] = dataclasses.field(default_factory=list)
+    #: The number of items since another task first appended for it. A handler may do that without its knowledge.
+    unseen: int = 0
+    #: Whether another task has made an update for it.
+    is_overtaken: bool = False
 
 
 #: Those of the running task and of the tasks that it works for, from the outermost.
@@ -35,6 +37,8 @@ class Versions:
     def __init__(self) -> None:
         #: The number of writes.
         self.current = 0
+        #: The number of writes that wait for the engine's reply.
+        self.pending = 0
         self._tasks = weakref.WeakKeyDictionary[object, Knowledge]()
         self._known = weakref.WeakSet[Knowledge]()
         #: The latest reads that no update has used.
@@ -53,17 +57,17 @@ class Versions:
 
     def note_read(self, items: Sequence[object]) -> None:
         own = self._own()
-        own.end, own.appended = items[-1:], []
+        own.end, own.unseen, own.is_overtaken = items[-1:], 0, False
         own.version, own.is_read = self.current, True
         self._close(own)
         self._open.append(own)
 
-    def note_write(self, appended: Sequence[object], clears: bool) -> None:
+    def note_write(self, appended: int, clears: bool) -> None:
         """A task that has not read the transcript writes for the nearest one around it that has, unless it clears."""
         own = self._tasks.get(asyncio.current_task() or self)
         for each in reversed([each for each in enclosing_readers.get() if each in self._known]):
-            if each is not own:
-                each.appended += appended
+            if each is not own or each.unseen:
+                each.unseen = 0 if clears else each.unseen + appended
             each.version += each.version == self.current and (each is own or not clears)
             if each.is_read:
                 break
@@ -80,8 +84,10 @@ class Versions:
         """The tasks around this one may get its items, unless they work on a read of their own."""
         self._own().is_read = False
         for each in enclosing_readers.get():
-            if each in self._known and not each.is_read:
-                each.version, each.end, each.appended = self.current, items[-1:], []
+            if each in self._known:
+                each.unseen, each.is_overtaken = 0, each.is_read
+                if not each.is_read:
+                    each.version, each.end = self.current, items[-1:]
 
 
 _versions = weakref.WeakKeyDictionary[object, collections.defaultdict[str, Versions]]()

@@ -25,7 +25,7 @@ class Transcript(Generic[Value]):
 
     async def append(self, *items: Value) -> None:
         """Appends items. Raises `ResultTooLarge` beyond 8 MiB in a run, or 3 MiB in one execution."""
-        await self._call("append", self._payload(list(items)), items)
+        await self._call("append", self._payload(list(items)), len(items))
 
     async def _replace(self, items: list[Value]) -> None:
         """Keeps the present items if the new ones do not encode, or exceed a limit."""
@@ -57,9 +57,14 @@ class Transcript(Generic[Value]):
         """Removes all items, for example to replace them with a summary."""
         await self._call("clear")
 
-    async def _call(self, action: str, payload: bytes = b"", appended: tuple[Value, ...] = ()) -> bytes:
-        # A cancellation between `clear` and `append` would lose the items.
-        reply = await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)
-        if action != "read" and (action, payload) != ("append", b"[]"):
-            versions_of(self.name).note_write(appended, clears=action == "clear")
+    async def _call(self, action: str, payload: bytes = b"", appended: int = 0) -> bytes:
+        versions, writes = versions_of(self.name), action != "read" and (action, payload) != ("append", b"[]")
+        versions.pending += writes
+        try:
+            # A cancellation between `clear` and `append` would lose the items.
+            reply = await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)
+        finally:
+            versions.pending -= writes
+        if writes:
+            versions.note_write(appended, clears=action == "clear")
         return reply

@@ -2,7 +2,7 @@
 
 from typing import TypeVar
 
-from .._transcript_versions import versions_of
+from .._transcript_versions import Knowledge, versions_of
 from .._transcripts import Transcript
 from ..errors import WrongState
 from ._events import recordable
@@ -10,12 +10,14 @@ from ._events import recordable
 T = TypeVar("T")
 
 
-def _drops(appended: list[object], before: list[T], items: list[T]) -> bool:
-    """Whether `items` lack an appended one. An equal earlier item does not stand for it."""
-    if not appended:
+def _drops_unseen(basis: Knowledge, before: list[T], items: list[T]) -> bool:
+    """Whether `items` lack what another task has written for the reader. An equal earlier item is no substitute."""
+    if not (basis.unseen or basis.is_overtaken):
         return False
     old, new = recordable(before), recordable(items)
-    return any(new.count(each) < old.count(each) for each in recordable(appended))
+    # A summary may drop another task's whole turn, but would not keep the item before it.
+    count = basis.unseen or int(any(each in items for each in basis.end))
+    return any(new.count(each) < old.count(each) for each in old[max(0, len(old) - count) :])
 
 
 async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
@@ -29,8 +31,8 @@ async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
     elif basis.version != versions.current:
         erases = differs or any(each in items and each not in before for each in basis.end)
     else:
-        erases = differs and _drops(basis.appended, before, items)
-    if erases:
+        erases = differs and _drops_unseen(basis, before, items)
+    if erases or (differs and versions.pending):
         raise WrongState(
             f"transcript '{transcript.name}' has changed since it was read, and an update would erase that; "
             "hold an asyncio.Lock from the read to the update, and do not append or clear in between"
@@ -38,6 +40,5 @@ async def update_transcript(transcript: Transcript[T], items: list[T]) -> None:
     if differs:
         await transcript._replace(recordable(items))
     else:
-        # These do not count as appended, because a later summary may drop a whole turn.
-        await transcript._call("append", transcript._payload(recordable(items[len(before) :])))
+        await transcript.append(*recordable(items[len(before) :]))
     versions.note_update(items)
