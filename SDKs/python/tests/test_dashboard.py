@@ -205,7 +205,7 @@ def test_the_dialog_of_a_fork_lists_the_finished_steps_that_will_run_again(node:
     page.sees("check", "h2")
     page.click("Fork from here")
     page.sees("at most once", "dialog")
-    assert page.texts("dialog li") == ["wire", "release"]
+    assert sorted(page.texts("dialog li")) == ["release", "wire"]
     page.click("Close")
 
 

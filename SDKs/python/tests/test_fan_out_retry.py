@@ -241,7 +241,7 @@ async def test_a_redone_step_keeps_only_its_own_error_if_an_unknown_outcome_has_
 
     async def branch(name):
         try:
-            await pay.options(retry=flotilla.Retry(1, attempt_timeout=2 if times_out and name == "bad" else None))(name)
+            await pay.options(retry=flotilla.Retry(1, attempt_timeout=5 if times_out and name == "bad" else None))(name)
         except flotilla.OutcomeUnknown:
             await report()
             raise

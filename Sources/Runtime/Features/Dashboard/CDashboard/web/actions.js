@@ -3,7 +3,6 @@
 import { ask, get, may, object, path, query } from "./api.js";
 import { offer } from "./dialogs.js";
 import { h } from "./dom.js";
-import { instant } from "./history.js";
 import { button, capital, plural, runLink, text } from "./parts.js";
 import { shortName } from "./rows.js";
 
@@ -59,8 +58,8 @@ export const acceptButton = (run, effect) => may("POST /v1/workflows/{id}/resume
   },
 }));
 
-/// The steps that a retry starts over, in the order of their failures.
-export const redoneSteps = (run) => run.failedSteps.filter((step) => step.redoneByRetry).sort((a, b) => instant(a.failedAt) - instant(b.failedAt));
+/// The steps that a retry starts over.
+export const redoneSteps = (run) => run.failedSteps.filter((step) => step.redoneByRetry);
 
 const continues = (verb) => ["resume", "retry"].includes(verb);
 

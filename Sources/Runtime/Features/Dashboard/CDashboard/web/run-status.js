@@ -3,6 +3,7 @@
 import { acceptButton, controlButton, forkFrom, redoneSteps } from "./actions.js";
 import { approvalOf, approvals } from "./approvals.js";
 import { h } from "./dom.js";
+import { keyOf } from "./history.js";
 import { button, capital, failureText, localized, moment, runLink, runTime, text } from "./parts.js";
 import { ownWaits } from "./rows.js";
 
@@ -20,9 +21,10 @@ function failed(run, view) {
   const isCause = ({ failure }) => (failure.message ? cause.includes(failure.message) : failure.type === run.failure.type);
   const redone = redoneSteps(run);
   // A retry may redo no step, as after compensation. An equal text is then only a hint.
-  const first = (redone.length ? redone : run.failedSteps).find(isCause);
-  const step = first && view.rows.find(({ kind, name, occurrence }) => kind === "step" && name === first.name && occurrence === first.occurrence);
-  const isKnown = step && first.redoneByRetry;
+  const causes = new Set((redone.length ? redone : run.failedSteps).filter(isCause).map((each) => keyOf("step", each)));
+  // A fork from a later one would keep the earlier failures.
+  const [step] = view.rows.filter((row) => row.event && causes.has(row.key)).sort((a, b) => a.event.index - b.event.index);
+  const isKnown = step && redone.length > 0;
   return h("div.waits.critical", null,
     h("h2", null, isKnown ? ["Error in step ", h("bdi", null, step.name)] : "Error"),
     h("p.cause", null, failureText(run.failure)),
