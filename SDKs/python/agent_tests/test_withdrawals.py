@@ -35,8 +35,7 @@ async def beside_a_handler(fail):
     await approval("pay")
 
 
-@pytest.mark.parametrize("code", [in_gather, in_group, in_map, beside_a_handler])
-async def test_a_retry_asks_again_whatever_has_withdrawn_the_request(code):
+def failing(errors, has_asked):
     @flotilla.step
     async def flaky() -> None:
         await has_asked.wait()
@@ -46,9 +45,14 @@ async def test_a_retry_asks_again_whatever_has_withdrawn_the_request(code):
     async def fail() -> None:
         await flaky()
 
+    return fail
+
+
+@pytest.mark.parametrize("code", [in_gather, in_group, in_map, beside_a_handler])
+async def test_a_retry_asks_again_whatever_has_withdrawn_the_request(code):
     @flotilla.workflow(strict=True)
     async def shop() -> None:
-        await code(fail)
+        await code(failing(errors, has_asked))
 
     errors, has_asked = [ValueError()], asyncio.Event()
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
@@ -69,15 +73,6 @@ async def test_a_retry_asks_again_whatever_has_withdrawn_the_request(code):
 @pytest.mark.parametrize("failures", [1, 2])
 async def test_an_answer_to_a_withdrawn_request_does_not_count_after_a_retry(failures):
     @flotilla.step
-    async def flaky() -> None:
-        await has_asked.wait()
-        if errors:
-            raise errors.pop()
-
-    async def fail() -> None:
-        await flaky()
-
-    @flotilla.step
     async def clean_up() -> None:
         if not errors:
             is_cleaning.set()
@@ -87,7 +82,7 @@ async def test_an_answer_to_a_withdrawn_request_does_not_count_after_a_retry(fai
     async def shop() -> bool:
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(fail())
+                group.create_task(failing(errors, has_asked)())
                 asking = group.create_task(approval("pay"))
         except ExceptionGroup as failure:
             await clean_up.options(name=f"clean up {str(failure.exceptions[0])[-1]}")()

@@ -170,6 +170,18 @@ def test_the_dialog_of_a_fork_lists_a_failed_step_that_may_have_had_its_effect(
     page.click("Close")
 
 
+def test_the_dialog_of_a_fork_lists_an_unfinished_step(node: BlockingNode, page: Browser) -> None:
+    run = node.start(runs.stuck, id="stuck")
+    eventually(lambda: run.describe()["checkpoints"])
+    run.terminate()
+    visit(page, "stuck")
+    page.click("echo")
+    page.click("Fork from here", ".row button")
+    page.sees("1 other step may run again", "dialog")
+    assert page.texts("dialog li") == ["charge"]
+    page.click("Close")
+
+
 def test_the_dialog_of_a_retry_lists_each_step_that_will_run_again(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.outage, False, id="outage")
     eventually(lambda: run.describe()["status"] == "failed")

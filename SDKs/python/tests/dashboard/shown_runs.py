@@ -171,6 +171,17 @@ async def failed_tool() -> None:
 
 
 @flotilla.workflow
+async def stuck() -> None:
+    @flotilla.step(at_most_once=True)
+    async def charge() -> None:
+        await flotilla.emit("begun")
+        await asyncio.Event().wait()
+
+    await echo(0)
+    await charge()
+
+
+@flotilla.workflow
 async def cleaned_up() -> None:
     try:
         await flotilla.step(int, name="parse")("none")
@@ -223,4 +234,15 @@ async def transfer() -> None:
 
 
 WORKFLOWS = [agent, ticker, desk, payment, shipment, batches, countdown, chat, review]
-WORKFLOWS += [refunds, paid_refunds, withdrawal, handled_refund, long_talk, failed_tool, cleaned_up, outage, transfer]
+WORKFLOWS += [
+    refunds,
+    paid_refunds,
+    withdrawal,
+    handled_refund,
+    long_talk,
+    failed_tool,
+    stuck,
+    cleaned_up,
+    outage,
+    transfer,
+]

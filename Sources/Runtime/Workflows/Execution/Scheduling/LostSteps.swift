@@ -6,7 +6,7 @@ import FlotillaValues
 /// The at-most-once steps that an earlier execution began without recording an outcome. They fail with `outcomeUnknown`
 /// before another such step starts. That error may cancel the other branches, which would leave that step in doubt too.
 struct LostSteps {
-    /// Those whose failure is not being recorded yet, by call number.
+    /// The lost steps whose failure is not being recorded yet, by call number.
     private(set) var unstarted = OrderedMap<UInt64, RecordKey>()
     private var count = 0
     /// Whether this execution has had any.

@@ -4,7 +4,7 @@ import FlotillaRuns
 import FlotillaValues
 
 extension ReplayScheduler {
-    /// What to do when the function is idle.
+    /// The scheduler's next action, once the function is idle.
     enum Action {
         case deliver([PendingCall.Waiter], PendingCall.Reply)
         case work(@Sendable () -> Void)
