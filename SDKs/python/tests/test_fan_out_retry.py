@@ -174,9 +174,9 @@ async def test_a_retry_after_a_bug_keeps_the_cancellation_of_an_at_most_once_ste
             assert started.count("charge") == 2
 
 
-@pytest.mark.parametrize("reports", [False, True])
+@pytest.mark.parametrize(("reports", "grace"), [(False, "10s"), (True, "10s"), (True, "10ms")])
 @pytest.mark.parametrize("names", [("bad", "ann"), ("ann", "bad"), ("ann", "bad", "bob")])
-async def test_an_unknown_outcome_does_not_interrupt_the_at_most_once_step_that_a_retry_redoes(names, reports):
+async def test_an_unknown_outcome_does_not_interrupt_the_at_most_once_step_that_a_retry_redoes(names, reports, grace):
     paid, is_down = [], True
 
     @flotilla.step(at_most_once=True)
@@ -204,7 +204,7 @@ async def test_an_unknown_outcome_does_not_interrupt_the_at_most_once_step_that_
             for name in names:
                 group.create_task(branch(name))
 
-    async with node_with(payout) as node:
+    async with node_with(payout, step_grace_period=grace) as node:
         run = await node.start(payout)
         for _ in names:
             with pytest.raises(flotilla.RunFailed):
@@ -218,8 +218,8 @@ async def test_an_unknown_outcome_does_not_interrupt_the_at_most_once_step_that_
     assert sorted(paid) == sorted([*names, *(each for each in names if each != "bad")])
 
 
-@pytest.mark.parametrize("times_out", [False, True])
-async def test_a_redone_step_keeps_only_its_own_error_if_an_unknown_outcome_has_cancelled_its_branch(times_out):
+@pytest.mark.parametrize(("times_out", "attempts"), [(False, 1), (True, 1), (False, 2)])
+async def test_a_redone_step_keeps_only_its_own_error_if_an_unknown_outcome_cancels_its_branch(times_out, attempts):
     starts = []
 
     @flotilla.step(at_most_once=True)
@@ -235,13 +235,14 @@ async def test_a_redone_step_keeps_only_its_own_error_if_an_unknown_outcome_has_
     @flotilla.step
     async def report() -> None:
         async def is_redone():
-            return starts.count("bad") == 2
+            return starts.count("bad") > attempts
 
         await until(is_redone)
 
     async def branch(name):
+        limit = 5 if times_out and name == "bad" else None
         try:
-            await pay.options(retry=flotilla.Retry(1, attempt_timeout=5 if times_out and name == "bad" else None))(name)
+            await pay.options(retry=flotilla.Retry(attempts, attempt_timeout=limit))(name)
         except flotilla.OutcomeUnknown:
             await report()
             raise
@@ -260,3 +261,54 @@ async def test_a_redone_step_keeps_only_its_own_error_if_an_unknown_outcome_has_
             await run.result()
         message = (await run.describe())["failedSteps"][0]["failure"]["message"]
         assert message == ("the task of the step was cancelled while it ran" if times_out else "declined")
+
+
+@pytest.mark.parametrize("cause", ["timer", "signal", "cancellation"])
+async def test_a_redone_step_that_hangs_beside_a_lost_one_can_be_interrupted(cause):
+    starts, interrupted = [], []
+
+    @flotilla.step(at_most_once=True)
+    async def pay(name: str) -> None:
+        async def have_both_started():
+            return len(starts) >= 2
+
+        starts.append(name)
+        await until(have_both_started)
+        if name == "bad" and len(starts) == 2:
+            raise ValueError("declined")
+        try:
+            await asyncio.sleep(3600)
+        finally:
+            interrupted.append(name)
+
+    async def is_redone():
+        return starts.count("bad") == 2
+
+    @flotilla.step
+    async def report() -> None:
+        await until(is_redone)
+
+    async def branch(name):
+        try:
+            await pay(name)
+        except flotilla.OutcomeUnknown:
+            await report()
+            if cause != "cancellation":
+                await (asyncio.sleep(0.1) if cause == "timer" else flotilla.Signal("stop").receive())
+            raise
+
+    @flotilla.workflow
+    async def payout() -> None:
+        async with asyncio.TaskGroup() as group:
+            for name in ("bad", "ann"):
+                group.create_task(branch(name))
+
+    async with node_with(payout, step_grace_period="10ms") as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(payout)).result()
+        await run.retry()
+        await until(is_redone)
+        await (run.cancel() if cause == "cancellation" else run.signal("stop", None))
+        with pytest.raises((flotilla.RunFailed, flotilla.RunCancelled)):
+            await run.result()
+    assert interrupted == ["ann", "bad"]

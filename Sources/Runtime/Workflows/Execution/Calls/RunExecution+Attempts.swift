@@ -175,10 +175,13 @@ extension RunExecution {
         }
         let mayNeedUndo = scope.compensation != nil && !scope.isShielded && semantics == .v2 && !keepsRetrying(step)
         let end = isOverdue ? start.advanced(by: environment.limits.stepGracePeriod) : nil
+        let waits =
+            isOverdue && call.runs == .atMostOnce && isRedoneAfterLoss(step)
+            ? state.withLock { $0.scheduler.deliveredWaits } : nil
         mark?.enter()
         let outcome = await TrapMark.$part.withValue(step.name.text) {
             await BranchScope.$current.withValue(inner) {
-                mayNeedUndo || isOverdue ? await sparing(step, until: end, run) : await run()
+                mayNeedUndo || isOverdue ? await sparing(step, until: end, waits: waits, run) : await run()
             }
         }
         mark?.leave()
@@ -196,8 +199,10 @@ extension RunExecution {
     /// Runs an attempt of a saga's step. In a cancelled run, the first branch that ends cancels the others. Their running
     /// steps get the grace period first, because an interrupted step registers no undo. So does a step that was cut off.
     /// - Parameter end: no cancellation reaches the step before this time.
+    /// - Parameter waits: for a step that is redone beside a lost one, the scheduler's `deliveredWaits` at its start.
     private func sparing<Value>(
-        _ step: StepKey, until end: MonotonicTime? = nil, _ attempt: () async -> Result<Value, any Error>
+        _ step: StepKey, until end: MonotonicTime? = nil, waits: Int? = nil,
+        _ attempt: () async -> Result<Value, any Error>
     ) async -> Result<Value, any Error> {
         do {
             return try await inTask(on: executor, attempt) { [self] task in
@@ -208,10 +213,23 @@ extension RunExecution {
                 guard wasRunning || end != nil && !isOver else { return task.cancel() }
                 // A step that keeps retrying has had the grace period of the cancellation around all its attempts.
                 let limit = wasRunning && !keepsRetrying(step) ? nil : end
-                loop.execute { _ = loop.schedule(at: limit ?? loop.now.advanced(by: grace)) { task.cancel() } }
+                loop.execute { self.interrupt(task, of: step, at: limit ?? loop.now.advanced(by: grace), waits: waits) }
             }
         } catch {
             return .failure(error)
+        }
+    }
+
+    /// A redone step finishes if only another step can have cancelled it. Otherwise each retry would leave it in doubt.
+    private func interrupt(_ task: Task<Void, Never>, of step: StepKey, at time: MonotonicTime, waits: Int?) {
+        _ = environment.loop.schedule(at: time) { [weak self] in
+            guard let self, let waits, !isOver, !cancel.isMade else { return task.cancel() }
+            let isSpared = state.withLock {
+                $0.scheduler.deliveredWaits == waits
+                    && $0.scheduler.calls[RecordKey(.step, step)]?.isRunningStep == true
+            }
+            guard isSpared else { return task.cancel() }
+            interrupt(task, of: step, at: environment.loop.now.advanced(by: .seconds(1)), waits: waits)
         }
     }
 
@@ -283,7 +301,9 @@ extension RunExecution {
             error = Self.unknownOutcome(of: step, "timed out")
         }
         let left = deadline.map { $0 - environment.loop.wallNow.nanoseconds }
-        let pause = call.policy?.backoff(after: error, Int(effort.attempt), within: left, random: environment.random)
+        // The cancellation would end a backoff, and replace the error.
+        let policy = keepsError && Task.isCancelled ? nil : call.policy
+        let pause = policy?.backoff(after: error, Int(effort.attempt), within: left, random: environment.random)
         var failed = failure(error, effort, pause)
         failed.progress = try heart.unrecordedProgress.map { try environment.codec.encode($0) }
         keepError(failed, of: heart)

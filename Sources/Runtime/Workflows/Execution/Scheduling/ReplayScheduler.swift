@@ -36,6 +36,8 @@ struct ReplayScheduler {
     private var untakenChildren = OrderedMap<UInt64, RecordKey>()
     private var undoStarts = UndoStarts()
     private(set) var lostSteps = LostSteps()
+    /// The number of delivered timers, messages and other waits. Unlike a step, each may be meant to interrupt one.
+    private(set) var deliveredWaits = 0
     /// The number of reads and writes that nothing may overtake, such as that of an outcome from the archive.
     private var openReads = 0
     /// The number of calls of the kind `record`.
@@ -157,6 +159,7 @@ extension ReplayScheduler {
     private mutating func noteDelivery(at place: EventPosition, _ kind: PendingCall.Kind = .wait) {
         (hasCallInTurn, hasOldCallInTurn) = (false, false)
         if kind != .record { hasNewMessage = false }
+        if kind == .wait { deliveredWaits += 1 }
         guard place.time != .max else { return }
         deliveredUntil = max(deliveredUntil, place.time)
         if kind != .record { waitedUntil = max(waitedUntil, place.time) }
