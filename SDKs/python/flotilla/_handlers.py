@@ -20,6 +20,7 @@ from ._encoding import encode, options
 from ._execution import Execution, outcome_of, required
 from ._loop import Branch, Scope, log
 from ._sent_values import encode_in_run
+from ._transcript_versions import handled_message
 from .errors import DuplicateStep, RunCancelled, WrongState
 
 
@@ -51,6 +52,7 @@ class Handler:
         context = self.context.copy()
         context.run(_headers.of_message.set, parse(facts).get("headers") if facts else None)
         context.run(is_shielded.set, False)
+        context.run(handled_message.set, object())
         return context
 
     def validate(self, value: object, given: Any) -> None:

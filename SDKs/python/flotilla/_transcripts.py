@@ -8,7 +8,7 @@ from . import _frames as frames
 from ._codec import Codec
 from ._encoding import options
 from ._execution import required
-from ._transcript_versions import versions_of
+from ._transcript_versions import Write, versions_of
 from ._typing import JSON, TypeForm, Value
 
 
@@ -25,11 +25,10 @@ class Transcript(Generic[Value]):
 
     async def append(self, *items: Value) -> None:
         """Appends items. Raises `ResultTooLarge` beyond 8 MiB in a run, or 3 MiB in one execution."""
-        await self._call("append", self._payload(list(items)), len(items))
-
-    async def _replace(self, items: list[Value]) -> None:
-        """Keeps the present items if the new ones do not encode, or exceed a limit."""
-        await self._call("replace", self._payload(items))
+        if items:
+            await self._write("append", list(items))
+        else:
+            await self._call("append", b"[]")
 
     def _payload(self, added: list[Value]) -> bytes:
         codec = self._codec
@@ -55,16 +54,18 @@ class Transcript(Generic[Value]):
 
     async def clear(self) -> None:
         """Removes all items, for example to replace them with a summary."""
-        await self._call("clear")
+        await self._write("clear", [])
 
-    async def _call(self, action: str, payload: bytes = b"", appended: int = 0) -> bytes:
-        versions, writes = versions_of(self.name), action != "read" and (action, payload) != ("append", b"[]")
-        versions.pending += writes
+    async def _write(self, action: str, items: list[Value]) -> Write:
+        """A replacement keeps the present items if the new ones do not encode, or exceed a limit."""
+        versions, payload = versions_of(self.name), b"" if action == "clear" else self._payload(items)
+        versions.pending += 1
         try:
-            # A cancellation between `clear` and `append` would lose the items.
-            reply = await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)
+            await self._call(action, payload)
         finally:
-            versions.pending -= writes
-        if writes:
-            versions.note_write(appended, clears=action == "clear")
-        return reply
+            versions.pending -= 1
+        return versions.note_write(len(items), removes=action != "append")
+
+    async def _call(self, action: str, payload: bytes = b"") -> bytes:
+        # A cancellation between `clear` and `append` would lose the items.
+        return await required("a transcript").ask(frames.TRANSCRIPT, self.name, options(action=action), payload)
