@@ -683,3 +683,21 @@ async def test_a_replaced_item_is_noticed_beside_or_in_place_of_none(before, aft
     async with deployment(mailing(ledger), *([{"name": name} for name in each] for each in (before, after))) as run:
         assert "another item" in await reason_for_pause(run)
     caplog.clear()
+
+
+async def test_a_replaced_item_is_noticed_beside_none_if_it_keeps_its_number(ledger, caplog):
+    items = ([{"number": 0, "name": None}, {"number": 1, "name": name}] for name in ("bob", "eve"))
+    async with deployment(mailing(ledger), *items) as run:
+        assert "another item" in await reason_for_pause(run)
+    caplog.clear()
+
+
+async def test_a_replaced_item_is_noticed_beside_one_with_other_members(caplog):
+    def build(name):
+        sends = [Send("mail", {"email": "ann"}), Send("mail", {"name": name})]
+        builder = StateGraph(dict).add_node("mail", flotilla.step(lambda state: None, name="mail"))
+        return builder.add_conditional_edges(START, lambda state: sends)
+
+    async with deployment(build, "bob", "eve") as run:
+        assert "another item" in await reason_for_pause(run)
+    caplog.clear()

@@ -18,6 +18,8 @@ from ._langgraph_inputs import digest_of_member, members_of
 from ._replay import digest, local
 
 _MEMBERS_MAX = 4
+#: The mark of a member that a branch lacks.
+_ABSENT = ""
 _prepare: Any = _algo.prepare_push_task_send
 
 #: For each fan-out around a node: its size, and the digests of the members that tell its branch from all others.
@@ -42,7 +44,7 @@ class _FanOut:
     def column(self, name: str) -> list[str]:
         """Returns the digest of a member in each branch."""
         if name not in self._columns:
-            self._columns[name] = [digest_of_member(each.get(name)) for each in self.inputs]
+            self._columns[name] = [digest_of_member(each[name]) if name in each else _ABSENT for each in self.inputs]
         return self._columns[name]
 
     def has(self, name: str, mark: str) -> bool:
@@ -112,17 +114,16 @@ class Branches:
 
     def have_replaced_item(self, recorded: Marks, surroundings: list[list[Any]]) -> bool:
         """Takes a record. Returns whether only some branches have lost their marks. An edit usually changes all."""
-        absent = digest_of_member(None)
         for (fan_out, _), (_, own), (version, *others) in zip(self._places, recorded, surroundings, strict=False):
             if version == fan_out.version:
                 continue
-            kept = {name for name, mark in own.items() if mark != absent and fan_out.has(name, mark)}
+            kept = {name for name, mark in own.items() if mark != _ABSENT and fan_out.has(name, mark)}
             for name, mark in own.items():
                 fates = fan_out.fates[version, name]
                 if name in kept or not fan_out.has(name, mark):
                     fates.add(name in kept)
                 # A lost neighbor may just have been dropped. One without the member matters only to an unknown branch.
-                if any(fan_out.has(name, each[name]) and not (kept and each[name] == absent) for each in others):
+                if any(fan_out.has(name, each[name]) and not (kept and each[name] == _ABSENT) for each in others):
                     fates.add(True)
                 if len(fates) > 1:
                     return True
