@@ -283,7 +283,7 @@ async def test_a_text_or_an_id_that_a_step_only_reads_tells_the_objects_of_custo
         assert await run.result(timeout=30) == ["2", "1"]
 
 
-async def test_a_replay_does_not_depend_on_the_user_that_another_step_has_logged_in():
+async def test_a_replay_does_not_depend_on_the_user_that_another_step_has_logged_in(caplog):
     class Client:
         user_id = "guest"
 
@@ -312,3 +312,75 @@ async def test_a_replay_does_not_depend_on_the_user_that_another_step_has_logged
     client = Client()
     async with deployed({}, {}, body) as run:
         assert await run.result(timeout=30) == ["guest", "ann", "bob", "ann"]
+    caplog.clear()
+
+
+class Login:
+    def __init__(self, name):
+        self.switch(name)
+
+    def switch(self, name):
+        self.user_id = name
+
+
+@flotilla.step
+def balance(state, config: RunnableConfig):
+    return {"name": config["configurable"]["login"].user_id}
+
+
+@pytest.mark.parametrize("is_parallel", [False, True])
+@pytest.mark.parametrize("after", [["ann", "bob"], ["bob", "ann"], ["cid", "ann", "bob"]])
+async def test_a_run_pauses_if_reordered_customers_differ_only_in_an_assignable_id(after, is_parallel, caplog):
+    async def body(settings, wait):
+        calls = (graph.ainvoke({}, {"configurable": {"login": Login(each)}}) for each in settings["names"])
+        results = await asyncio.gather(*calls) if is_parallel else [await each for each in calls]
+        await wait()
+        return [each["name"] for each in results]
+
+    graph = sequence(dict, balance).compile()
+    async with deployed({"names": ["ann", "bob"]}, {"names": after}, body) as run:
+        if after == ["ann", "bob"]:
+            assert await run.result(timeout=30) == after
+        else:
+            assert "reads 'login.user_id' of objects that were recorded in another order" in await reason_for_pause(run)
+            caplog.clear()
+
+
+async def test_a_replay_only_warns_if_steps_have_logged_in_the_object_of_each_customer(caplog):
+    # The log has each warning once in a process.
+    graph, logins = sequence(dict, balance.options(name="total")).compile(), {}
+
+    @flotilla.step
+    def enter(name: str) -> None:
+        logins[name].switch(name)
+
+    async def body(settings, wait):
+        names = []
+        for name in ("guest", "ann", "bob"):
+            logins[name] = Login("guest")
+            await enter(name)
+            names.append((await graph.ainvoke({}, {"configurable": {"login": logins[name]}}))["name"])
+            if name == "ann":
+                await wait()
+        return names
+
+    async with deployed({}, {}, body) as run:
+        assert await run.result(timeout=30) == ["guest", "ann", "bob"]
+    assert "reads 'login.user_id', which had another value" in caplog.text
+    caplog.clear()
+
+
+@pytest.mark.parametrize("where", ["input", "config"])
+async def test_customers_with_an_assignable_id_keep_their_results_if_another_value_tells_them_apart(where):
+    def ask(name):
+        state, settings = ({"name": name}, {}) if where == "input" else ({}, {"customer_id": name})
+        return graph.ainvoke(state, {"configurable": {"login": Login(name), **settings}})
+
+    async def body(settings, wait):
+        results = await asyncio.gather(*map(ask, settings["names"]))
+        await wait()
+        return [each["name"] for each in results]
+
+    graph = sequence(dict, balance).compile()
+    async with deployed({"names": ["ann", "bob"]}, {"names": ["bob", "ann"]}, body) as run:
+        assert await run.result(timeout=30) == ["bob", "ann"]

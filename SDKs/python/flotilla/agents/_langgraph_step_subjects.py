@@ -7,8 +7,10 @@ import itertools
 import re
 import types
 from typing import Any
+from uuid import UUID
 
 from .._decoding import parse
+from ._changing_ids import ChangingID
 from ._langgraph_configs import settings_of
 from ._members import encoded_members, is_client, public_members
 from ._subjects import SECRET, decisive, is_id, subject_of
@@ -85,21 +87,34 @@ def owner_of(context: object, config: Any) -> dict[str, str]:
     return {path: ids[path] for path in decisive(ids) if not _MACHINE.search(path)}
 
 
-def named_values(function: Any, context: object, config: Any, is_node: bool) -> dict[str, object]:
-    """Returns the texts and numbers that a function's own source reads. Larger values may be caches."""
+def reading_code(function: Any, is_node: bool) -> types.CodeType | None:
+    """Returns a function's code if it gets the context or the config."""
     while isinstance(function := inspect.unwrap(function), functools.partial):
         function = function.func
-    if (code := getattr(function, "__code__", None)) is None:
-        return {}
+    code: types.CodeType | None = getattr(function, "__code__", None)
+    if code is None:
+        return None
     parameters = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount] if is_node else ()
-    if _READERS.isdisjoint(words := _words(code)) and _INJECTED.isdisjoint(parameters):
-        return {}
+    return None if _READERS.isdisjoint(_words(code)) and _INJECTED.isdisjoint(parameters) else code
+
+
+def named_values(code: types.CodeType, context: object, config: Any) -> tuple[dict[str, object], list[ChangingID]]:
+    """Returns the texts and numbers that a step's source reads, and the IDs that may change. Others may be caches."""
+    words = _words(code)
     data = {name: item for name, item in data_of(config).items() if name in words}
     # A fingerprint has only the class of an object without JSON.
-    objects = {k: v for k, v in (config.get("configurable") or {}).items() if k in words and k not in data}
-    for key, shared in objects.items():
-        data |= encoded_members({f"{key}.{name}": item for name, item in _lasting_members(shared, code).items()})
-    members = _lasting_members(context, code) if is_client(context) else public_members(context)
-    data |= encoded_members({name: item for name, item in members.items() if name in words})
+    objects = {f"{k}.": v for k, v in (config.get("configurable") or {}).items() if k in words and k not in data}
+    if is_client(context):
+        objects[""] = context
+    else:
+        data |= encoded_members({name: item for name, item in public_members(context).items() if name in words})
+    changing = []
+    for prefix, shared in objects.items():
+        lasting = _lasting_members(shared, code)
+        data |= encoded_members({f"{prefix}{name}": item for name, item in lasting.items()})
+        for name, item in public_members(shared).items():
+            if name in words and name not in lasting and is_id(name) and isinstance(item, str | int | UUID):
+                changing.append(ChangingID(shared, f"{prefix}{name}", item))
     values = {name: parse(item) for name, item in data.items()}
-    return {name: item for name, item in values.items() if isinstance(item, str | int) and not SECRET.search(name)}
+    named = {name: item for name, item in values.items() if isinstance(item, str | int) and not SECRET.search(name)}
+    return dict(named), [each for each in changing if not SECRET.search(each.path)]

@@ -18,13 +18,14 @@ from .._steps import Step
 from ..errors import RunCancelled, StepFailed, WrongState
 from ._agent_runs import UNRECORDED, noting
 from ._calls import is_own_step
+from ._changing_ids import checking_order
 from ._decisions import OpenCall, starting_call
 from ._langgraph_messages import with_present_ids
 from ._langgraph_nodes import enclosing_call
 from ._langgraph_partial_states import refusing_partial_states
 from ._langgraph_repeats import RUNTIME, check_start, direct_call_of, run_of, running_node
 from ._langgraph_step_nodes import as_plain_result, is_node
-from ._langgraph_step_subjects import named_values, owner_of
+from ._langgraph_step_subjects import named_values, owner_of, reading_code
 from ._repeated_keys import Repeats, note_cleanup
 from ._replay import digest, local
 from ._sources import package_of
@@ -70,7 +71,9 @@ def guard_step(step: Step[..., Any], execution: Execution, args: Any, kwargs: An
         return step._record(execution, args, kwargs)
     context = getattr(config and config["configurable"].get(RUNTIME), "context", None)
     own, owner = step if step._is_transactional else refusing_partial_states(step), owner_of(context, innermost)
-    if subject := [*owner.items(), *named_values(step.function, context, innermost, is_node(step)).items()]:
+    code = reading_code(step.function, is_node(step))
+    named, changing = named_values(code, context, innermost) if code else ({}, [])
+    if subject := [*owner.items(), *named.items()]:
         own = own._copy()
         own._describer = step._describer.at(digest(sorted(subject, key=repr)))
     start: StepStart = functools.partial(own._record, execution, args, kwargs)
@@ -79,6 +82,9 @@ def guard_step(step: Step[..., Any], execution: Execution, args: Any, kwargs: An
     # The table of a SQL step knows whether it has committed.
     if not step._is_transactional:
         start = functools.partial(_keeping_key, step, args, kwargs, owner, start)
+    if changing:
+        call = digest([sorted(subject, key=repr), step._options, step._describer.describe(args, kwargs)])
+        start = functools.partial(checking_order, step.name, changing, call, start)
     return _at_most_once(step, config, start) if step._at_most_once and config else start()
 
 
