@@ -182,6 +182,16 @@ def test_the_dialog_of_a_fork_lists_an_unfinished_step(node: BlockingNode, page:
     page.click("Close")
 
 
+def test_the_dialog_of_a_fork_lists_a_child(node: BlockingNode, page: Browser) -> None:
+    node.start(runs.parent, id="parent").result()
+    visit(page, "parent")
+    page.click("echo")
+    page.click("Fork from here", ".row button")
+    page.sees("1 other step may run again", "dialog")
+    assert page.texts("dialog li") == ["ticker (a child, with all its steps)"]
+    page.click("Close")
+
+
 def test_the_dialog_of_a_retry_lists_each_step_that_will_run_again(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.outage, False, id="outage")
     eventually(lambda: run.describe()["status"] == "failed")

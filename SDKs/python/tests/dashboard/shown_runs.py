@@ -56,6 +56,12 @@ async def ticker(count: int, keep_last: int | None = None) -> None:
 
 
 @flotilla.workflow
+async def parent() -> None:
+    await echo(1)
+    await flotilla.child(ticker, 1)
+
+
+@flotilla.workflow
 async def desk() -> None:
     @limit.handle
     async def set_limit(cents: int) -> int:
@@ -245,4 +251,5 @@ WORKFLOWS += [
     cleaned_up,
     outage,
     transfer,
+    parent,
 ]

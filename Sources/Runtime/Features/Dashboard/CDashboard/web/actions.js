@@ -126,14 +126,14 @@ function stepList(steps, heading) {
   return steps.length > 0 && h("div", null,
     h("p", null, heading(steps.length)),
     h("ul", null,
-      steps.slice(0, listedStepsMax).map((step) => h("li", null, h("bdi", null, label(step)))),
+      steps.slice(0, listedStepsMax).map((step) => h("li", null, h("bdi", null, label(step)), step.kind === "child" && " (a child, with all its steps)")),
       more > 0 && h("li.quiet", null, `and ${more.toLocaleString()} more`)));
 }
 
 /// A fork cuts the history where its step has ended. A slower parallel step is dropped too, although its row is above.
 function laterSteps({ rows, history }, own) {
   // A failed or unfinished step may have had its effect too. One with a shortened name only emits an agent's event.
-  const isWork = ({ kind, name }) => kind === "step" && shortName(name) === name;
+  const isWork = ({ kind, name }) => kind === "child" || (kind === "step" && shortName(name) === name);
   const steps = rows.filter((row) => row !== own && (!row.event || row.event.index > own.event?.index) && isWork(row));
   return stepList(steps, (count) => `${history.isWhole ? "" : "At least "}${plural(count, "other step")} may run again:`);
 }
