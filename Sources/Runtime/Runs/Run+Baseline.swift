@@ -108,5 +108,5 @@ extension ReplayMarker {
 
 extension Run.Step {
     /// No earlier than the start of the last attempt.
-    var startedAt: Int64 { recordedAt &- effort.duration }
+    package var startedAt: Int64 { recordedAt &- effort.duration }
 }

@@ -37,7 +37,7 @@ struct FanOut {
         guard execution.followsRelease4 else {
             throw execution.mismatch("\(difference); \(remedy)", at: RecordKey(.step, step))
         }
-        guard execution.recorded.steps[step]?.recordedAt ?? .max > execution.recorded.replayBaseline else { return }
+        guard execution.recorded.isChecked(execution.recorded.steps[step]?.recordedAt ?? .max) else { return }
         throw execution.pause(
             difference, remedy: "roll back or \(remedy)", accepting: "gives each item the records of its index")
     }
@@ -141,7 +141,7 @@ struct FanOut {
             }
             return
         }
-        guard record.recordedAt > execution.recorded.replayBaseline else { return }
+        guard execution.recorded.isChecked(record.recordedAt) else { return }
         let known: Set<String> = try execution.decode(record.value, "the failures of map \(key)")
         guard case (let label, .failure(let error)?)? = failed.first(where: { !known.contains($0.label) }) else {
             return

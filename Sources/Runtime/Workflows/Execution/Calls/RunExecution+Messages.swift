@@ -55,7 +55,7 @@ extension RunExecution {
                 try checkTimeouts(of: record, since: position, hasEnded: true)
             }
             if case .timedOut = receipt, limit == nil, !hasEnd, followsRelease4,
-                recorded.messages?.asks[ask]?.recordedAt ?? .min > recorded.replayBaseline
+                recorded.isChecked(recorded.messages?.asks[ask]?.recordedAt)
             {
                 throw pause(reopening: record)
             }

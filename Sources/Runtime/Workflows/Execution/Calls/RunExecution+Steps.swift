@@ -156,6 +156,9 @@ extension RunExecution {
         if traits.runsAtMostOnce, traits.madeAt != nil, !mayStart({ try checkShiftedCalls(before: step) }) {
             throw await hold(step)
         }
+        if hasFingerprint, recorded.lastPlace != 0, !mayStart({ try checkDroppedCall(before: step) }) {
+            throw await hold(step)
+        }
         if let position = traits.madeAt, !mayStart({ try admit(step, madeAt: position, undoing: traits.undoCause) }) {
             throw await hold(step)
         }

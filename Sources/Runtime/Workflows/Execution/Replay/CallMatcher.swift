@@ -304,8 +304,15 @@ struct CallMatcher {
     }
 
     /// Whether strict mode keeps a record from a call with another fingerprint. Edits from before that mode stay.
-    func isGuarded(_ key: RecordKey, _ record: Record) -> Bool {
-        isStrict && record.fingerprint != 0 && record.time > max(baseline, markers[ReplayMarker(.edited, key)] ?? .min)
+    /// - Parameter call: that of a step. After a retried failure, equal calls may have other ordinals.
+    func isGuarded(_ key: RecordKey, _ record: Record, from call: UInt64? = nil) -> Bool {
+        guard isStrict, record.fingerprint != 0, record.time > markers[ReplayMarker(.edited, key)] ?? .min else {
+            return false
+        }
+        if record.time > baseline { return true }
+        guard orderedUntil != .max, orderedUntil != .min else { return false }
+        // Only retries have set the baseline.
+        return record.time < orderedUntil || call.map { !Fingerprint.isMix(record.fingerprint, of: $0) } == true
     }
 
     /// Whether an operator has accepted that calls pass over this record, if they come too late for it.
@@ -391,7 +398,15 @@ extension CallMatcher {
         if isStale(record, at: passedUntil) || isRolledBack(key) || isOfFailedPath(record, at: position) {
             return .pause(key)
         }
-        return isGuarded(key, record) ? .differs(key) : .take(key.key)
+        return isGuarded(key, record, from: call) ? .differs(key) : .take(key.key)
+    }
+
+    /// Whether a step that is about to run may be another call than the one that had its key.
+    /// - Parameter known: the fingerprint of that call, or 0.
+    func mayBeShifted(_ key: RecordKey, known: UInt64) -> Bool {
+        guard let call = open[key]?.call, !Fingerprint.isUndo(call) else { return false }
+        if known != 0 { return !Fingerprint.isMix(known, of: call) }
+        return takenByPosition.values.contains { $0.record.key.name == key.key.name }
     }
 
     /// Whether a record may go to a call with another fingerprint.

@@ -68,7 +68,7 @@ extension RunExecution {
     func checkPassedMessages(before call: RecordKey) throws {
         guard isStrict, call.isEffect, !call.key.hasKey else { return }
         for (name, count) in incompleteMailboxes.sorted(by: <) {
-            guard let time = recorded.messages?.messages[StepKey(name, count)]?.takenAt, time > recorded.replayBaseline
+            guard let time = recorded.messages?.messages[StepKey(name, count)]?.takenAt, recorded.isChecked(time)
             else { continue }
             throw pause(
                 "in strict mode, this code starts step \(call.key) without the message \(StepKey(name, count)), which "
@@ -91,7 +91,7 @@ extension RunExecution {
                 ? position : nil
         }
         guard let position, let wait = position.lastWait, step.isEffect, !step.key.hasKey,
-            time > recorded.replayBaseline, followsRelease4
+            recorded.isChecked(time), followsRelease4
         else { return }
         let end: MessageBatches.End? = try recorded.steps[ReplayMarker(.batch, step).key].map {
             try decode($0.value, "the end of a batch")

@@ -24,6 +24,9 @@ extension RunExecution {
     /// Whether an operator has accepted the history after the latest delivered outcome.
     var isAccepted: Bool { recorded.replayBaseline > state.withLock { $0.scheduler.waitedUntil } }
 
+    /// Like `isAccepted`, but a retry does not cover the calls before its failure.
+    var isExempt: Bool { isAccepted && state.withLock { $0.scheduler.waitedUntil } >= recorded.checkedUntil }
+
     /// The times of the failures that have a `retried` marker, in the order of their retries.
     package var retriedFailures: [Int64] {
         state.withLock { $0.matcher.retries }.sorted { $0.retriedAt < $1.retriedAt }.map(\.failedAt)

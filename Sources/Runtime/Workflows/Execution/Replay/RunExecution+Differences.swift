@@ -351,7 +351,7 @@ extension RunExecution {
         else { return }
         // A retry after an error of the function's own keeps the cancellation of an at-most-once step.
         let isKept = failed.failure == .interruptedStep && recorded.isBaselineOfRetry
-        guard isKept || attempts.failedAt > recorded.replayBaseline else { return }
+        guard isKept || recorded.isChecked(attempts.failedAt) else { return }
         throw pause(
             "the recorded step \(step) was cancelled with its branch, and this code does not cancel that branch",
             remedy: "roll back, or fork the run from that step to run it again",
@@ -420,6 +420,7 @@ extension RunExecution {
                 noteSplitBatch(before: call)
                 if call.key.isValue { try admit(value: call.key) }
                 if state.withLock({ $0.matcher.noteStart(of: call) }) { notes?.note(continuing: call) }
+                if call.kind == .step { try checkDroppedCall(before: call) }
                 if let start = positionBeforeTimeouts { try checkTimeouts(of: call, since: start, hasEnded: false) }
                 if call.isEffect, recorded.begunAt(of: call.key) != nil { try checkPatches(continuing: call) }
                 guard let traits = state.withLock({ $0.scheduler.calls[call]?.traits }), let position = traits.madeAt
@@ -459,7 +460,7 @@ extension RunExecution {
         let kind = BranchScope.digest(Array(headline.utf8.prefix { $0 != UInt8(ascii: ":") }))
         let marker = ReplayMarker(.suspected, RecordKey(.step, StepKey(kind, 0)))
         let wasShown = recorded.steps[marker.key]?.recordedAt ?? .max < recorded.replayBaseline
-        if isAccepted, wasShown || !recorded.isBaselineOfOperator {
+        if isExempt, wasShown || !recorded.isBaselineOfOperator {
             state.withLock { _ = $0.lifecycle.acceptedSuspicions.insert(headline) }
         }
         guard state.withLock({ !$0.lifecycle.acceptedSuspicions.contains(headline) }) else { return false }

@@ -120,7 +120,7 @@ extension RunExecution {
 
     /// Returns the awakeable with whose token a call is recorded, if the call now has another one of that name.
     private func swappedAwakeable(in arguments: [UInt8], of name: String, _ call: UInt64) -> StepKey? {
-        guard state.withLock({ !$0.matcher.unclaimed.isEmpty && !$0.matcher.hasUnclaimedRecord(of: call) }), !isAccepted
+        guard state.withLock({ !$0.matcher.unclaimed.isEmpty && !$0.matcher.hasUnclaimedRecord(of: call) }), !isExempt
         else { return nil }
         let (tokens, salt) = state.withLock { ($0.tokens, $0.matcher.salt ?? []) }
         var first: StepKey?
@@ -321,6 +321,28 @@ extension RunExecution {
                 + "\(later.key), and a call with other arguments has taken the recorded step \(taken.key)",
             remedy: "roll back, or guard the added calls with 'patched'",
             accepting: "starts the step, which repeats an earlier one if that record belongs to another call")
+    }
+
+    /// Call this before a step with a fingerprint runs. If a deploy drops one of parallel calls and edits the others, each
+    /// later call moves up. One then gets the key of a step without a result, and the last record is left over.
+    func checkDroppedCall(before step: RecordKey) throws {
+        let next = state.withLock { state -> StepKey? in
+            guard !state.matcher.unclaimed.isEmpty else { return nil }
+            let cursor = state.names.cursor(step.key.name.text, .steps)
+            return state.matcher.unclaimed[RecordKey(.step, cursor)] == nil ? nil : cursor
+        }
+        guard let next, let left = recorded.steps[next], left.fingerprint != 0, followsRelease4 else { return }
+        // A call that began after a retried failure may wait for the redone step.
+        let failedAt: Int64 = recorded.checkedUntil == .min ? .min : retriedFailures.last ?? .max
+        let known = recorded.forgottenFingerprint(of: step.key) ?? recorded.fingerprint(of: step.key)
+        guard left.startedAt < failedAt || left.startedAt > recorded.replayBaseline,
+            state.withLock({ $0.matcher.mayBeShifted(step, known: known) })
+        else { return }
+        throw pause(
+            "this code has changed the arguments of parallel calls, and has not called the recorded step \(next); step "
+                + "\(step.key) may be a finished call that has moved to the place of a dropped one",
+            remedy: "change the arguments and the number of the calls in separate deploys",
+            accepting: "runs that step, and matches the others by position")
     }
 
     // MARK: Defaults

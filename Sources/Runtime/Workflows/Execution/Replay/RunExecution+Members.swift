@@ -27,7 +27,7 @@ extension RunExecution {
     /// Call this when a replay has decoded a comparable result of a step.
     /// - Throws: `CancellationError` if the run is paused.
     package func checkResult(of step: String, recorded json: [UInt8], decoded: [UInt8]) throws {
-        guard followsRelease4, !isAccepted, let lost = LostMembers(recorded: json, decoded: decoded) else { return }
+        guard followsRelease4, !isExempt, let lost = LostMembers(recorded: json, decoded: decoded) else { return }
         let subject = "the result of step '\(step)'"
         if let (from, to) = lost.renamed { throw pause(renaming: from, to: to, in: subject) }
         try report(lost.paths[0], of: subject)
@@ -44,7 +44,7 @@ extension RunExecution {
     package func check(
         _ value: SavedValue, named name: String, recorded json: [UInt8], decoded: [UInt8], isInStep: Bool = false
     ) throws {
-        guard followsRelease4, !isAccepted, let lost = LostMembers(recorded: json, decoded: decoded),
+        guard followsRelease4, !isExempt, let lost = LostMembers(recorded: json, decoded: decoded),
             let path = lost.replaced
         else { return }
         let subject = value == .error || value == .progress ? "the \(value) of step '\(name)'" : "\(value) '\(name)'"
@@ -98,7 +98,7 @@ extension RunExecution {
                 if hasWaited { try report(from, of: "the input") } else { warn(ofLossIn: "the input") }
             }
             if !isDryRun { submit(Array(digests), as: .ignoredInput) }
-        } else if !isAccepted, let index = digests.firstIndex(where: { known?.contains($0) != true }) {
+        } else if !isExempt, let index = digests.firstIndex(where: { known?.contains($0) != true }) {
             try report(lost.paths[index], of: "the input")
         }
     }

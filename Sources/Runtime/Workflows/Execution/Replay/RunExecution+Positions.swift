@@ -67,7 +67,7 @@ extension RunExecution {
     /// If other conditions share its name, the record may also be theirs.
     func noteUnmet(_ condition: StepKey) throws {
         let step = ConditionKey(condition.name.text, condition.occurrence).step
-        guard let time = recorded.steps[step]?.recordedAt, time > recorded.replayBaseline else { return }
+        guard let time = recorded.steps[step]?.recordedAt, recorded.isChecked(time) else { return }
         state.withLock { $0.unmetConditions[condition.name] = condition }
         let next = ConditionKey(condition.name.text, condition.occurrence + 1)
         if isStrict || recorded.steps[next.step] != nil || recorded.messages?.asks[next.ask] != nil {
@@ -92,7 +92,7 @@ extension RunExecution {
     func checkExpired(_ wait: RecordKey, as ask: StepKey, next: RecordKey, limit: Duration?) throws {
         guard followsRelease4, let known = recorded.messages?.asks[ask], let deadline = known.deadline,
             let endedAt = wait.kind == .receipt ? known.recordedAt : recorded.steps[wait.key]?.recordedAt,
-            endedAt >= deadline, endedAt > recorded.replayBaseline, wait.kind == .step || known.outcome == .timedOut
+            endedAt >= deadline, recorded.isChecked(endedAt), wait.kind == .step || known.outcome == .timedOut
         else { return }
         if state.withLock({ $0.hasPassedInOrder(endedAt) }) {
             throw pause(
@@ -209,7 +209,7 @@ extension RunExecution {
 
     /// When a wait took its message, if the call may be the next recorded wait of that name. Otherwise it has only moved.
     private func timeIfRemoved(_ ask: StepKey) -> Int64? {
-        guard let time = recorded.messages?.timeOfTaking(ask), time > recorded.replayBaseline else { return nil }
+        guard let time = recorded.messages?.timeOfTaking(ask), recorded.isChecked(time) else { return nil }
         let next = RecordKey(.receipt, StepKey(ask.name.text, ask.occurrence + 1))
         return state.withLock { time < $0.scheduler.position.withoutReceipts && $0.unclaimed.has(next) ? time : nil }
     }

@@ -60,7 +60,7 @@ extension RunExecution {
     /// The same for a call that differs from its record.
     func checkRestoredPatches(taking record: RecordKey, recordedAt time: Int64, _ difference: String) throws {
         guard let rollback = rollbacks.first(where: { $0.start < time && time < $0.end }),
-            time > recorded.replayBaseline
+            recorded.isChecked(time)
         else { return }
         throw pause(after: rollback, record, "calls that step \(difference)")
     }

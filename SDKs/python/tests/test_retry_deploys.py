@@ -1,0 +1,163 @@
+"""A deploy between a failure and its retry is checked like any other."""
+
+import asyncio
+import dataclasses
+
+import pytest
+
+import flotilla
+from support import echo, node_with, until, until_paused
+
+pytestmark = pytest.mark.flotilla
+
+
+class Bank:
+    """Declines bob until the deploy, after the others in `awaited` have been paid."""
+
+    def __init__(self, *awaited):
+        self.paid, self.is_deployed = [], False
+
+        @flotilla.step
+        async def pay(name: str, currency: str = "") -> str:
+            async def have_others_paid():
+                return {*awaited} <= {*self.paid}
+
+            if name == "bob" and not self.is_deployed:
+                await until(have_others_paid)
+                await asyncio.sleep(0.2 if awaited else 0)
+                raise ValueError("declined")
+            self.paid.append(name)
+            return name
+
+        self.pay = pay
+
+    async def deploy_and_retry(self, run):
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        self.is_deployed = True
+        await run.retry()
+
+
+@dataclasses.dataclass
+class Price:
+    cents: int = 42
+
+
+@dataclasses.dataclass
+class Renamed:
+    amount: int = 0
+
+
+def quote(kind):
+    async def quote():
+        return Price()
+
+    quote.__annotations__["return"] = kind
+    return flotilla.step(quote)()
+
+
+EDITS = {
+    "other arguments": lambda is_new: echo("amy" if is_new else "ann"),
+    "another duration": lambda is_new: flotilla.sleep(0.02 if is_new else 0.01),
+    "ignores the member 'cents'": lambda is_new: quote(Renamed if is_new else Price),
+    "got other items": lambda is_new: flotilla.map(echo, [2, 1] if is_new else [1, 2]),
+}
+
+
+@pytest.mark.parametrize("reason", EDITS)
+async def test_an_edit_before_a_retried_failure_pauses_a_strict_run(reason):
+    bank = Bank()
+
+    @flotilla.workflow(strict=True)
+    async def payroll() -> str:
+        await EDITS[reason](bank.is_deployed)
+        try:
+            return await bank.pay("bob")
+        finally:
+            await echo.options(name="close")(0)
+
+    async with node_with(payroll) as node:
+        await bank.deploy_and_retry(run := await node.start(payroll))
+        assert reason in await until_paused(run)
+        assert bank.paid == []
+        await run.resume(accept=True)
+        assert await run.result() == "bob"
+
+
+async def test_a_strict_run_checks_the_calls_between_two_retried_failures():
+    bank, retries = Bank(), []
+
+    @flotilla.step
+    async def connect() -> None:
+        if not retries:
+            raise ValueError("down")
+
+    @flotilla.workflow(strict=True)
+    async def payroll() -> None:
+        try:
+            await connect()
+            await bank.pay("amy" if bank.is_deployed else "ann")
+            await bank.pay("bob")
+        finally:
+            await echo(0)
+
+    async with node_with(payroll) as node:
+        with pytest.raises(flotilla.RunFailed):
+            await (run := await node.start(payroll)).result()
+        retries.append(True)
+        await run.retry()
+        await bank.deploy_and_retry(run)
+        assert "other arguments" in await until_paused(run)
+
+
+async def test_a_strict_run_lets_a_deploy_fix_the_arguments_of_the_failed_call():
+    bank = Bank()
+
+    @flotilla.workflow(strict=True)
+    async def payroll() -> None:
+        try:
+            await bank.pay("ann")
+            await bank.pay("bob", "EUR" if bank.is_deployed else "")
+        finally:
+            await echo(0)
+
+    async with node_with(payroll) as node:
+        await bank.deploy_and_retry(run := await node.start(payroll))
+        await run.result()
+    assert bank.paid == ["ann", "bob"]
+
+
+@pytest.mark.parametrize("names", [("ann", "bob", "cat", "dan"), ("bob", "cat", "dan")])
+@pytest.mark.parametrize(("drops", "edits"), [(True, True), (True, False), (False, True)])
+async def test_a_deploy_that_drops_the_failed_one_of_parallel_calls_repeats_no_other(names, drops, edits):
+    others = [each for each in names if each != "bob"]
+    bank = Bank(*others)
+
+    @flotilla.workflow
+    async def payroll() -> list[str]:
+        currency = "EUR" if bank.is_deployed and edits else ""
+        return await asyncio.gather(*(bank.pay(x, currency) for x in (others if bank.is_deployed and drops else names)))
+
+    async with node_with(payroll) as node:
+        await bank.deploy_and_retry(run := await node.start(payroll))
+        if drops and edits:
+            assert "moved to the place of a dropped one" in await until_paused(run)
+        else:
+            assert await run.result() == (others if drops else [*names])
+    assert sorted(bank.paid) == (others if drops else [*names])
+
+
+async def test_a_deploy_may_edit_a_failed_call_whose_cleanup_has_its_name():
+    bank = Bank()
+
+    @flotilla.workflow
+    async def payroll() -> None:
+        try:
+            await bank.pay("bob", "EUR" if bank.is_deployed else "")
+        finally:
+            await bank.pay("cat")
+
+    async with node_with(payroll) as node:
+        await bank.deploy_and_retry(run := await node.start(payroll))
+        await run.result()
+    assert bank.paid == ["cat", "bob"]
