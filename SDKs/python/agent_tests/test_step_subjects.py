@@ -384,3 +384,29 @@ async def test_customers_with_an_assignable_id_keep_their_results_if_another_val
     graph = sequence(dict, balance).compile()
     async with deployed({"names": ["ann", "bob"]}, {"names": ["bob", "ann"]}, body) as run:
         assert await run.result(timeout=30) == ["bob", "ann"]
+
+
+async def test_a_replay_continues_if_a_step_has_logged_in_one_of_two_equal_objects(caplog):
+    async def body(settings, wait):
+        results = [await graph.ainvoke({}, {"configurable": {"login": each}}) for each in pool]
+        await flotilla.step(pool[0].switch)("ann")
+        await wait()
+        return [each["name"] for each in results]
+
+    graph, pool = sequence(dict, balance).compile(), [Login("guest"), Login("guest")]
+    async with deployed({}, {}, body) as run:
+        assert await run.result(timeout=30) == ["guest", "guest"]
+    caplog.clear()
+
+
+async def test_a_run_pauses_if_its_only_recorded_customer_moves_behind_another(caplog):
+    async def body(settings, wait):
+        for each in settings["names"]:
+            await graph.ainvoke({}, {"configurable": {"login": Login(each)}})
+        await wait()
+        return []
+
+    graph = sequence(dict, balance).compile()
+    async with deployed({"names": ["ann"]}, {"names": ["bob", "ann"]}, body) as run:
+        assert "recorded in another order" in await reason_for_pause(run)
+    caplog.clear()

@@ -28,8 +28,11 @@ async def checking_order(step: str, ids: list[ChangingID], call: str, start: Cal
         if id(holder) in (seen := local(("holders", key), dict[int, object])):
             continue
         seen[id(holder)] = holder
-        recorded, recorded_call = await decisions().fixed(key, [own := digest(value), call], len(seen) - 1)
-        if (own, call) in (displaced := local(("displaced", key), set[tuple[str, str]])):
+        own, displaced = digest(value), local(("displaced", key), set[tuple[str, str]])
+        # The last member tells a new record from that of an unchanged object with an equal ID.
+        first = await decisions().fixed(key, [own, call, (own, call) in displaced], len(seen) - 1)
+        recorded, recorded_call, was_displaced = first
+        if (own, call) in displaced and (recorded != own or was_displaced):
             required("a step").doubt(
                 f"step '{step}' reads {path!r} of objects that were recorded in another order, so one customer may get "
                 "the results of another; that is right only if a step has changed those IDs"
