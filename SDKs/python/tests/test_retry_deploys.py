@@ -6,7 +6,7 @@ import dataclasses
 import pytest
 
 import flotilla
-from support import echo, node_with, until, until_paused
+from support import echo, node_with, until
 
 pytestmark = pytest.mark.flotilla
 
@@ -36,6 +36,14 @@ class Bank:
             await run.result()
         self.is_deployed = True
         await run.retry()
+
+
+async def reason_for_pause(run):
+    async def stopped():
+        return facts if (facts := await run.describe())["status"] in ("paused", "completed", "failed") else None
+
+    assert (facts := await until(stopped))["status"] == "paused"
+    return facts["reason"]
 
 
 @dataclasses.dataclass
@@ -78,7 +86,7 @@ async def test_an_edit_before_a_retried_failure_pauses_a_strict_run(reason):
 
     async with node_with(payroll) as node:
         await bank.deploy_and_retry(run := await node.start(payroll))
-        assert reason in await until_paused(run)
+        assert reason in await reason_for_pause(run)
         assert bank.paid == []
         await run.resume(accept=True)
         assert await run.result() == "bob"
@@ -107,7 +115,7 @@ async def test_a_strict_run_checks_the_calls_between_two_retried_failures():
         retries.append(True)
         await run.retry()
         await bank.deploy_and_retry(run)
-        assert "other arguments" in await until_paused(run)
+        assert "other arguments" in await reason_for_pause(run)
 
 
 async def test_a_strict_run_lets_a_deploy_fix_the_arguments_of_the_failed_call():
@@ -127,7 +135,7 @@ async def test_a_strict_run_lets_a_deploy_fix_the_arguments_of_the_failed_call()
     assert bank.paid == ["ann", "bob"]
 
 
-@pytest.mark.parametrize("names", [("ann", "bob", "cat", "dan"), ("bob", "cat", "dan")])
+@pytest.mark.parametrize("names", [("ann", "bob", "cat", "dan"), ("bob", "cat", "dan"), ("bob", "cat")])
 @pytest.mark.parametrize(("drops", "edits"), [(True, True), (True, False), (False, True)])
 async def test_a_deploy_that_drops_the_failed_one_of_parallel_calls_repeats_no_other(names, drops, edits):
     others = [each for each in names if each != "bob"]
@@ -141,23 +149,91 @@ async def test_a_deploy_that_drops_the_failed_one_of_parallel_calls_repeats_no_o
     async with node_with(payroll) as node:
         await bank.deploy_and_retry(run := await node.start(payroll))
         if drops and edits:
-            assert "moved to the place of a dropped one" in await until_paused(run)
+            assert "moved to the place of a dropped one" in await reason_for_pause(run)
         else:
             assert await run.result() == (others if drops else [*names])
     assert sorted(bank.paid) == (others if drops else [*names])
 
 
-async def test_a_deploy_may_edit_a_failed_call_whose_cleanup_has_its_name():
+@pytest.mark.parametrize(("strict", "names"), [(False, ("ann", "bob", "cat")), (True, ("bob", "cat"))])
+async def test_a_dropped_call_is_noticed_if_the_others_began_after_its_failure(strict, names):
+    bank = Bank()
+
+    @flotilla.workflow(strict=strict)
+    async def payroll() -> None:
+        async def pay(name):
+            async with turn:
+                await bank.pay(name, "EUR" if bank.is_deployed else "")
+
+        turn, payees = asyncio.Semaphore(), [each for each in names if each != "bob" or not bank.is_deployed]
+        for outcome in await asyncio.gather(*map(pay, payees), return_exceptions=True):
+            if outcome:
+                raise outcome
+
+    async with node_with(payroll) as node:
+        await bank.deploy_and_retry(run := await node.start(payroll))
+        assert "moved to the place of a dropped one" in await reason_for_pause(run)
+    assert bank.paid.count("cat") == 1
+
+
+@pytest.mark.parametrize("vain_retries", [0, 1])
+async def test_a_deploy_may_edit_a_failed_call_whose_cleanup_has_its_name(vain_retries):
     bank = Bank()
 
     @flotilla.workflow
     async def payroll() -> None:
+        await flotilla.Signal("start").receive()
         try:
             await bank.pay("bob", "EUR" if bank.is_deployed else "")
         finally:
             await bank.pay("cat")
 
     async with node_with(payroll) as node:
-        await bank.deploy_and_retry(run := await node.start(payroll))
-        await run.result()
+        await (run := await node.start(payroll)).signal("start", None)
+        for _ in range(vain_retries):
+            with pytest.raises(flotilla.RunFailed):
+                await run.result()
+            await run.retry()
+        await bank.deploy_and_retry(run)
+        await run.result(timeout=30)
     assert bank.paid == ["cat", "bob"]
+
+
+@pytest.mark.parametrize("strict", [False, True])
+async def test_a_branch_that_has_outlived_a_failure_does_not_take_the_record_of_its_handler(strict):
+    bank, notes, has_failed = Bank(), [], []
+
+    @flotilla.step
+    async def notify(text: str) -> None:
+        notes.append(text)
+
+    @flotilla.step
+    async def outlast() -> None:
+        async def is_handled():
+            return has_failed
+
+        await until(is_handled)
+
+    @flotilla.workflow(strict=strict)
+    async def payroll() -> None:
+        async def branch():
+            await asyncio.shield(slow)
+            await notify("done")
+
+        slow = asyncio.create_task(outlast())
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(bank.pay("bob"))
+                group.create_task(branch())
+        except* flotilla.StepFailed:
+            has_failed.append(True)
+            await slow
+            await notify("failed")
+            raise
+
+    async with node_with(payroll) as node:
+        await bank.deploy_and_retry(run := await node.start(payroll))
+        assert "between a failure and its retry" in await reason_for_pause(run)
+        await run.resume(accept=True)
+        await run.result(timeout=30)
+    assert notes == ["failed", "done"]

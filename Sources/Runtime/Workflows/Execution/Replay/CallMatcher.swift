@@ -303,6 +303,10 @@ struct CallMatcher {
         retries.contains { $0.failedAt < record.time && record.time < $0.retriedAt && $0.retriedAt < position }
     }
 
+    func isBetweenFailureAndRetry(_ key: RecordKey) -> Bool {
+        unclaimed[key].flatMap { retryTime(after: $0, at: .max) } != nil
+    }
+
     /// Whether strict mode keeps a record from a call with another fingerprint. Edits from before that mode stay.
     /// - Parameter call: that of a step. After a retried failure, equal calls may have other ordinals.
     func isGuarded(_ key: RecordKey, _ record: Record, from call: UInt64? = nil) -> Bool {
@@ -391,22 +395,39 @@ extension CallMatcher {
         // Only the last record of a name can precede a wait that was too young to be recorded.
         let passedUntil = unclaimed[key]?.time == latest[cursor.name] ? replay.ofAllWaits : position
         if isAccepted(passing: key) {
-            while unclaimed[key]?.time ?? .max < passedUntil || isRolledBack(key) { key.key.occurrence += 1 }
+            while unclaimed[key]?.time ?? .max < passedUntil || isRolledBack(key)
+                || followsFailure(key, call, at: position)
+            {
+                key.key.occurrence += 1
+            }
         }
         guard let record = unclaimed[key] else { return start(call, as: key.key, at: position) }
         guard isOpen(key, record, to: call) else { return .take(insert(call, before: key, at: position)) }
-        if isStale(record, at: passedUntil) || isRolledBack(key) || isOfFailedPath(record, at: position) {
+        if isStale(record, at: passedUntil) || isRolledBack(key) || isOfFailedPath(record, at: position)
+            || followsFailure(key, call, at: position)
+        {
             return .pause(key)
         }
         return isGuarded(key, record, from: call) ? .differs(key) : .take(key.key)
     }
 
     /// Whether a step that is about to run may be another call than the one that had its key.
-    /// - Parameter known: the fingerprint of that call, or 0.
-    func mayBeShifted(_ key: RecordKey, known: UInt64) -> Bool {
-        guard let call = open[key]?.call, !Fingerprint.isUndo(call) else { return false }
-        if known != 0 { return !Fingerprint.isMix(known, of: call) }
-        return takenByPosition.values.contains { $0.record.key.name == key.key.name }
+    /// - Parameters:
+    ///   - known: the fingerprint of that call, or 0.
+    ///   - laterStart: when the next unclaimed step of its name began.
+    func mayBeShifted(_ key: RecordKey, known: UInt64, laterStart: Int64) -> Bool {
+        guard let call = open[key]?.call, !Fingerprint.isUndo(call), known == 0 || !Fingerprint.isMix(known, of: call)
+        else { return false }
+        if takenByPosition.values.contains(where: { $0.record.key.name == key.key.name }) { return true }
+        // A step that began after a retried failure may be cleanup, which the function calls after the redone step.
+        return known != 0 && (isStrict || !retries.contains { $0.failedAt <= laterStart && laterStart < $0.retriedAt })
+    }
+
+    /// Whether both a call and another call's record follow a retried failure. That record may be its handler's.
+    private func followsFailure(_ key: RecordKey, _ call: UInt64, at position: Int64) -> Bool {
+        guard !retries.isEmpty, let record = unclaimed[key], record.fingerprint != 0 else { return false }
+        return retryTime(after: record, at: position) != nil && !Fingerprint.isMix(record.fingerprint, of: call)
+            && !has(.edited, key)
     }
 
     /// Whether a record may go to a call with another fingerprint.

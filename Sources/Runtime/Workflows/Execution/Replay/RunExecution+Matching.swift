@@ -224,11 +224,13 @@ extension RunExecution {
         case .rematch(let marker): throw rematch(with: marker)
         case .pause(let record):
             self.record(ReplayMarker(.passed, record), beforeStop: true)
+            let isOfRetry = state.withLock { $0.matcher.isBetweenFailureAndRetry(record) }
             throw pause(
                 "the recorded \(record.kind) \(record.key) "
                     + (kind == .sleep
                         ? "came earlier in the run than this code's timer"
-                        : "had other arguments than this code's call, and came earlier in the run"),
+                        : "had other arguments than this code's call, and came earlier in the run")
+                    + (isOfRetry ? ", between a failure and its retry" : ""),
                 accepting: "drops that record and makes the call"
                     + (kind == .sleep ? "" : ", which repeats any work that the two share"))
         case .differs(let record):
@@ -332,15 +334,13 @@ extension RunExecution {
             return state.matcher.unclaimed[RecordKey(.step, cursor)] == nil ? nil : cursor
         }
         guard let next, let left = recorded.steps[next], left.fingerprint != 0, followsRelease4 else { return }
-        // A call that began after a retried failure may wait for the redone step.
-        let failedAt: Int64 = recorded.checkedUntil == .min ? .min : retriedFailures.last ?? .max
         let known = recorded.forgottenFingerprint(of: step.key) ?? recorded.fingerprint(of: step.key)
-        guard left.startedAt < failedAt || left.startedAt > recorded.replayBaseline,
-            state.withLock({ $0.matcher.mayBeShifted(step, known: known) })
+        guard recorded.checkedUntil > .min || left.recordedAt > recorded.replayBaseline,
+            state.withLock({ $0.matcher.mayBeShifted(step, known: known, laterStart: left.startedAt) })
         else { return }
         throw pause(
-            "this code has changed the arguments of parallel calls, and has not called the recorded step \(next); step "
-                + "\(step.key) may be a finished call that has moved to the place of a dropped one",
+            "this code has changed arguments, and has not called the recorded step \(next); step \(step.key) may be a "
+                + "finished call that has moved to the place of a dropped one",
             remedy: "change the arguments and the number of the calls in separate deploys",
             accepting: "runs that step, and matches the others by position")
     }
