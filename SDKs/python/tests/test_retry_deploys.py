@@ -6,7 +6,7 @@ import dataclasses
 import pytest
 
 import flotilla
-from support import echo, node_with, until
+from support import echo, node_with, redeploy, until
 
 pytestmark = pytest.mark.flotilla
 
@@ -199,41 +199,55 @@ async def test_a_deploy_may_edit_a_failed_call_whose_cleanup_has_its_name(vain_r
     assert bank.paid == ["cat", "bob"]
 
 
-@pytest.mark.parametrize("strict", [False, True])
-async def test_a_branch_that_has_outlived_a_failure_does_not_take_the_record_of_its_handler(strict):
-    bank, notes, has_failed = Bank(), [], []
+async def test_workers_that_have_continued_after_a_failure_keep_their_records():
+    bank = Bank()
 
-    @flotilla.step
-    async def notify(text: str) -> None:
-        notes.append(text)
-
-    @flotilla.step
-    async def outlast() -> None:
-        async def is_handled():
-            return has_failed
-
-        await until(is_handled)
-
-    @flotilla.workflow(strict=strict)
+    @flotilla.workflow
     async def payroll() -> None:
-        async def branch():
-            await asyncio.shield(slow)
-            await notify("done")
+        async def work(worker):
+            while names:
+                try:
+                    await bank.pay(names.pop(0), worker)
+                except flotilla.StepFailed as problem:
+                    problems.append(problem)
 
-        slow = asyncio.create_task(outlast())
-        try:
-            async with asyncio.TaskGroup() as group:
-                group.create_task(bank.pay("bob"))
-                group.create_task(branch())
-        except* flotilla.StepFailed:
-            has_failed.append(True)
-            await slow
-            await notify("failed")
-            raise
+        names, problems = ["ann", "bob", "cat", "dan", "eve"], []
+        await asyncio.gather(work("first"), work("second"))
+        if problems:
+            raise problems[0]
 
     async with node_with(payroll) as node:
         await bank.deploy_and_retry(run := await node.start(payroll))
+        await run.result(timeout=30)
+    assert sorted(bank.paid) == ["ann", "bob", "cat", "dan", "eve"]
+
+
+@pytest.mark.parametrize("accepts", [False, True])
+async def test_an_earlier_pause_does_not_let_a_retry_repeat_the_steps_that_followed_its_failure(accepts):
+    bank, proceed, has_bug = Bank(), flotilla.Signal("proceed"), []
+
+    @flotilla.workflow
+    async def payroll() -> None:
+        if not has_bug:
+            await echo("first")
+        await echo.options(name="later")(0)
+        if has_bug:
+            await echo("other")
+        await proceed.receive()
+        try:
+            await bank.pay("bob")
+        finally:
+            await bank.pay("cat", "EUR" if bank.is_deployed else "")
+
+    async with node_with(payroll) as node:
+        await redeploy(run := await node.start(payroll), lambda: has_bug.append(True))
+        assert "came earlier" in await reason_for_pause(run)
+        if not accepts:
+            has_bug.clear()
+        await run.resume(accept=accepts)
+        await run.signal(proceed, None)
+        await bank.deploy_and_retry(run)
         assert "between a failure and its retry" in await reason_for_pause(run)
+        assert bank.paid == ["cat", "bob"]
         await run.resume(accept=True)
         await run.result(timeout=30)
-    assert notes == ["failed", "done"]

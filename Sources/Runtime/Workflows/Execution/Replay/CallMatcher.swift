@@ -69,8 +69,8 @@ struct CallMatcher {
     let baseline: Int64
     /// A fork or a retry may redo the calls from this time to the baseline in another order.
     private let orderedUntil: Int64
-    /// The run was paused at a stale record before the baseline. The calls of other branches may be in the same situation.
-    private var hasAcceptedPassing = false
+    /// An operator has accepted a pause at a stale record. Calls may pass the records before this time, in any branch.
+    private var acceptedPassingUntil = Int64.min
     /// The records inside a patch whose rollback an operator has accepted. No call takes them by position.
     private var replaced: Set<RecordKey> = []
     /// The times of each retried failure and of its retry.
@@ -120,7 +120,9 @@ struct CallMatcher {
         for marker in markers.keys where marker.kind == .redone {
             forgotten[marker.call] = run.forgottenFingerprint(of: marker.call.key)
         }
-        hasAcceptedPassing = markers.contains { $0.key.kind == .passed && $0.value < run.replayBaseline }
+        let pausedAt = markers.filter { $0.key.kind == .passed && $0.value < run.replayBaseline }.values.max()
+        // A retry moves the baseline too, but accepts nothing.
+        if let pausedAt, run.checkedUntil == .min { acceptedPassingUntil = run.isBaselineOfRetry ? pausedAt : baseline }
         for (marker, time) in markers where marker.kind == .replaced && run.hasAccepted(pauseAt: time) {
             replaced.insert(marker.call)
         }
@@ -321,7 +323,7 @@ struct CallMatcher {
 
     /// Whether an operator has accepted that calls pass over this record, if they come too late for it.
     func isAccepted(passing key: RecordKey) -> Bool {
-        hasAcceptedPassing && unclaimed[key]?.time ?? .max < baseline
+        unclaimed[key]?.time ?? .max < acceptedPassingUntil
     }
 
     /// Whether a call has taken a record ahead of others.
@@ -395,17 +397,13 @@ extension CallMatcher {
         // Only the last record of a name can precede a wait that was too young to be recorded.
         let passedUntil = unclaimed[key]?.time == latest[cursor.name] ? replay.ofAllWaits : position
         if isAccepted(passing: key) {
-            while unclaimed[key]?.time ?? .max < passedUntil || isRolledBack(key)
-                || followsFailure(key, call, at: position)
-            {
+            while unclaimed[key]?.time ?? .max < min(passedUntil, acceptedPassingUntil) || isRolledBack(key) {
                 key.key.occurrence += 1
             }
         }
         guard let record = unclaimed[key] else { return start(call, as: key.key, at: position) }
         guard isOpen(key, record, to: call) else { return .take(insert(call, before: key, at: position)) }
-        if isStale(record, at: passedUntil) || isRolledBack(key) || isOfFailedPath(record, at: position)
-            || followsFailure(key, call, at: position)
-        {
+        if isStale(record, at: passedUntil) || isRolledBack(key) || isOfFailedPath(record, at: position) {
             return .pause(key)
         }
         return isGuarded(key, record, from: call) ? .differs(key) : .take(key.key)
@@ -421,13 +419,6 @@ extension CallMatcher {
         if takenByPosition.values.contains(where: { $0.record.key.name == key.key.name }) { return true }
         // A step that began after a retried failure may be cleanup, which the function calls after the redone step.
         return known != 0 && (isStrict || !retries.contains { $0.failedAt <= laterStart && laterStart < $0.retriedAt })
-    }
-
-    /// Whether both a call and another call's record follow a retried failure. That record may be its handler's.
-    private func followsFailure(_ key: RecordKey, _ call: UInt64, at position: Int64) -> Bool {
-        guard !retries.isEmpty, let record = unclaimed[key], record.fingerprint != 0 else { return false }
-        return retryTime(after: record, at: position) != nil && !Fingerprint.isMix(record.fingerprint, of: call)
-            && !has(.edited, key)
     }
 
     /// Whether a record may go to a call with another fingerprint.

@@ -341,7 +341,7 @@ extension RunExecution {
         throw pause(
             "this code has changed arguments, and has not called the recorded step \(next); step \(step.key) may be a "
                 + "finished call that has moved to the place of a dropped one",
-            remedy: "change the arguments and the number of the calls in separate deploys",
+            remedy: "if this code has dropped a call, change the arguments in a separate deploy",
             accepting: "runs that step, and matches the others by position")
     }
 
