@@ -701,3 +701,11 @@ async def test_a_replaced_item_is_noticed_beside_one_with_other_members(caplog):
     async with deployment(build, "bob", "eve") as run:
         assert "another item" in await reason_for_pause(run)
     caplog.clear()
+
+
+async def test_a_run_pauses_if_a_deploy_edits_the_only_branch_and_adds_one_before_it(ledger, caplog):
+    before, after = ([{"name": name, "all": names} for name in names] for names in (["bob"], ["ann", "bob"]))
+    async with deployment(mailing(ledger), before, after) as run:
+        assert "another parallel branch" in await reason_for_pause(run)
+    assert ledger == ["bob"]
+    caplog.clear()

@@ -131,11 +131,14 @@ class Branches:
 
     def replace_others(self, recorded: Marks) -> bool:
         """Whether marks are those of other branches. A deploy, a clock or a random value may just have changed them."""
-        return any(
-            mark != fan_out.column(name)[place] and (fan_out.has(name, mark) or size != len(fan_out.inputs))
-            for (fan_out, place), (size, marks) in zip(self._places, recorded, strict=False)
-            for name, mark in marks.items()
-        )
+        for (fan_out, place), (size, marks) in zip(self._places, recorded, strict=False):
+            lost = {name: mark for name, mark in marks.items() if mark != fan_out.column(name)[place]}
+            # A single branch has no marks.
+            if size != len(fan_out.inputs) and (lost or size == 1):
+                return True
+            if any(fan_out.has(name, mark) for name, mark in lost.items()):
+                return True
+        return False
 
 
 def install() -> None:
