@@ -1,4 +1,4 @@
-"""A deploy between a failure and its retry is checked like any other."""
+"""A deploy before a retry or a fork is checked like any other."""
 
 import asyncio
 import dataclasses
@@ -42,7 +42,8 @@ async def reason_for_pause(run):
     async def stopped():
         return facts if (facts := await run.describe())["status"] in ("paused", "completed", "failed") else None
 
-    assert (facts := await until(stopped))["status"] == "paused"
+    facts = await until(stopped)
+    assert facts["status"] == "paused"
     return facts["reason"]
 
 
@@ -251,3 +252,22 @@ async def test_an_earlier_pause_does_not_let_a_retry_repeat_the_steps_that_follo
         assert bank.paid == ["cat", "bob"]
         await run.resume(accept=True)
         await run.result(timeout=30)
+
+
+@pytest.mark.parametrize("is_edited", [False, True])
+async def test_a_strict_fork_pauses_if_a_step_that_it_keeps_has_other_arguments(is_edited):
+    bank = Bank()
+
+    @flotilla.workflow(strict=True)
+    async def payroll() -> str:
+        return await echo(await bank.pay("amy" if bank.is_deployed else "ann"))
+
+    async with node_with(payroll) as node:
+        await (run := await node.start(payroll)).result()
+        bank.is_deployed = is_edited
+        fork = await run.fork("echo")
+        if is_edited:
+            assert "other arguments" in await reason_for_pause(fork)
+            await fork.resume(accept=True)
+        assert await fork.result(timeout=30) == "ann"
+    assert bank.paid == ["ann"]

@@ -69,6 +69,8 @@ struct CallMatcher {
     let baseline: Int64
     /// A fork or a retry may redo the calls from this time to the baseline in another order.
     private let orderedUntil: Int64
+    /// A fork has set the baseline, or a retry without a failed call.
+    private let isBaselineOfFork: Bool
     /// An operator has accepted a pause at a stale record. Calls may pass the records before this time, in any branch.
     private var acceptedPassingUntil = Int64.min
     /// The records inside a patch whose rollback an operator has accepted. No call takes them by position.
@@ -107,6 +109,7 @@ struct CallMatcher {
 
     init(_ run: Run) {
         (baseline, orderedUntil) = (run.replayBaseline, run.isBaselineOfOperator ? .max : run.checkedUntil)
+        isBaselineOfFork = run.replayBaseline > .min && !run.isBaselineOfOperator && !run.isBaselineOfRetry
         var names: Set<ByteText> = []
         run.steps.visit { key, step in
             if !InnerKey.isInner(key) { lastStepAt = max(lastStepAt, step.recordedAt) }
@@ -316,8 +319,8 @@ struct CallMatcher {
             return false
         }
         if record.time > baseline { return true }
-        guard orderedUntil != .max, orderedUntil != .min else { return false }
-        // Only retries have set the baseline.
+        guard orderedUntil != .max, orderedUntil != .min || isBaselineOfFork else { return false }
+        // No operator has accepted anything.
         return record.time < orderedUntil || call.map { !Fingerprint.isMix(record.fingerprint, of: $0) } == true
     }
 
