@@ -182,7 +182,7 @@ extension Run {
         // A receipt has the time of its message, so it does not show when it was made.
         if messages != nil, !plan.steps.isEmpty { return true }
         // A later call of that name has overtaken it.
-        if plan.steps.contains(where: { steps[StepKey($0.name.text, $0.occurrence + 1)] != nil }) { return true }
+        if plan.steps.contains(where: { steps[StepKey($0.name.text, $0.occurrence &+ 1)] != nil }) { return true }
         // Other branches may have continued while an undo step ran. Its fingerprint is odd.
         if plan.steps.contains(where: { attempts[$0]?.fingerprint.isMultiple(of: 2) == false }) { return true }
         return plan.steps.contains { (attempts[$0]?.failedAt ?? steps[$0]?.recordedAt ?? .max) < lastPlace }
