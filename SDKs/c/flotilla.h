@@ -202,6 +202,7 @@ enum flotilla_frame_flag {
     FLOTILLA_FLAG_ABANDONED = 4096,
     FLOTILLA_FLAG_VALIDATE = 8192,
     FLOTILLA_FLAG_LONG_HISTORY = 16384,
+    FLOTILLA_FLAG_IN_HANDLER = 32768,
 };
 
 #ifdef __cplusplus

@@ -7,6 +7,7 @@ import pytest
 from langgraph.graph import START, StateGraph
 from langgraph.types import Command, Send, interrupt
 
+import flotilla
 from flotilla.langgraph import checkpointer
 from shops import deployed, echo, reason_for_pause
 from test_langgraph import THREAD, chat
@@ -119,3 +120,23 @@ async def test_a_run_pauses_if_an_answer_names_the_interrupt_of_another_thread()
 
     async with deployed({"customers": CUSTOMERS}, {"customers": sorted(CUSTOMERS)}, body) as run:
         assert "the ID of interrupt" in await reason_for_pause(run)
+
+
+async def test_a_run_pauses_if_an_inserted_branch_shifts_the_edited_steps_that_its_node_calls():
+    paid = []
+
+    @flotilla.step
+    async def pay(tag: str) -> None:
+        paid.append(tag)
+
+    async def body(settings, wait):
+        async def branch(state):
+            await pay(state["tag"])
+            return {"results": []}
+
+        await fan_out(branch, settings).ainvoke({"results": []}, THREAD)
+        await wait()
+
+    async with deployed({"customers": ["ann", "bob"]}, {"customers": CUSTOMERS, "tag": "edited "}, body) as run:
+        assert "other arguments has taken the recorded step" in await reason_for_pause(run)
+    assert sorted(paid) == ["ann", "bob"]

@@ -411,7 +411,8 @@ class Execution(WorkflowLoop):
             self._note_handler(branch, number)
         elif sys.exception() is not None and kind in _EFFECTS:
             self.pause_if_bug(_cleanup.reraised_error())
-        self.post(kind, number, branch.scope.nearest().number, branch.has_heard, name, options, payload)
+        flags = branch.has_heard | (frames.IN_HANDLER if self.is_in_handler(branch) else 0)
+        self.post(kind, number, branch.scope.nearest().number, flags, name, options, payload)
         self.last_number = number
         call = self.calls[number] = Call(self, number, branch)
         call.label = name
@@ -511,6 +512,12 @@ class Execution(WorkflowLoop):
 
     def handles_cancellation(self) -> bool:
         return _cleanup.handles_cancellation()
+
+    def is_in_handler(self, branch: Branch) -> bool:
+        if (problem := sys.exception()) is None or problem is self._outer_error:
+            return branch.is_of_handler
+        is_cancellation = isinstance(problem, asyncio.CancelledError)
+        return branch.is_of_handler or is_cancellation or _failures.origin(problem, last_expired=1)[0] != 0
 
     def is_in_cleanup(self) -> bool:
         return _cleanup.is_running()

@@ -205,6 +205,8 @@ class Branch(asyncio.Task[Any]):
     cleaner: "Branch | None" = None
     #: In a replay, the error whose handler has started this task.
     cause: Exception | None = None
+    #: The handler of a call's failure or of a cancellation has started this task, directly or not.
+    is_of_handler = False
     #: The task whose cleanup code has started this one, directly or not.
     cleans_for: "Branch | None" = None
     #: How many tasks have this one as their `cleans_for`.
@@ -607,6 +609,10 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
         """Whether a suspended task is in cleanup code, or works for such code."""
         return False
 
+    def is_in_handler(self, branch: Branch) -> bool:
+        """Whether the current task runs for the handler of a call's failure or of a cancellation."""
+        return False
+
     def cause_of_calls(self, branch: Branch) -> Exception | None:
         """In a replay, returns the error of the function's own that the running task cleans up after."""
         return None
@@ -673,7 +679,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
             if self.observe_task is not None:
                 self.observe_task(parent, branch)
             branch.cleaner = parent if _is_run_cancelled(sys.exception()) else parent.cleaner
-            branch.cause = self.cause_of_calls(parent)
+            branch.cause, branch.is_of_handler = self.cause_of_calls(parent), self.is_in_handler(parent)
             branch.cleans_for = parent.cleans_for or (parent if self.is_in_cleanup() else None)
             if branch.cleans_for is not None:
                 branch.cleans_for.helpers += 1

@@ -271,3 +271,65 @@ async def test_a_strict_fork_pauses_if_a_step_that_it_keeps_has_other_arguments(
             await fork.resume(accept=True)
         assert await fork.result(timeout=30) == "ann"
     assert bank.paid == ["ann"]
+
+
+@pytest.mark.parametrize("strict", [False, True])
+@pytest.mark.parametrize("start", [lambda call: call, asyncio.create_task], ids=["awaited", "task"])
+async def test_a_branch_that_has_outlived_a_failure_does_not_take_the_record_of_its_handler(strict, start):
+    bank, notes, has_failed = Bank(), [], []
+
+    @flotilla.step
+    async def notify(text: str) -> None:
+        notes.append(text)
+
+    @flotilla.step
+    async def outlast() -> None:
+        async def is_handled():
+            return has_failed
+
+        await until(is_handled)
+
+    @flotilla.workflow(strict=strict)
+    async def payroll() -> None:
+        async def branch(text):
+            await asyncio.shield(slow)
+            await notify(text)
+
+        slow = asyncio.create_task(outlast())
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(bank.pay("bob"))
+                group.create_task(branch("done"))
+        except* flotilla.StepFailed:
+            has_failed.append(True)
+            await start(branch("failed"))
+            raise
+
+    async with node_with(payroll) as node:
+        await bank.deploy_and_retry(run := await node.start(payroll))
+        assert "between a failure and its retry" in await reason_for_pause(run)
+        await run.resume(accept=True)
+        await run.result(timeout=30)
+        history = await run.history()
+    assert notes == ["failed", "done"]
+    await flotilla.testing.replay([payroll], history)
+
+
+@pytest.mark.parametrize("names", [("ann", "bob"), ("ann", "bob", "cat")])
+@pytest.mark.parametrize("inserts", [False, True])
+async def test_a_deploy_that_inserts_a_parallel_call_before_a_retry_repeats_no_other(names, inserts):
+    others = [each for each in names if each != "bob"]
+    bank = Bank(*others)
+
+    @flotilla.workflow
+    async def payroll() -> None:
+        payees = ("amy", *names) if bank.is_deployed and inserts else names
+        await asyncio.gather(*(bank.pay(each, "EUR" if bank.is_deployed else "") for each in payees))
+
+    async with node_with(payroll) as node:
+        await bank.deploy_and_retry(run := await node.start(payroll))
+        if inserts:
+            assert "beside the parallel calls" in await reason_for_pause(run)
+        else:
+            await run.result(timeout=30)
+    assert sorted(bank.paid) == (others if inserts else [*names])

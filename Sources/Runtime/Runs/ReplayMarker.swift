@@ -62,6 +62,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case retried
         /// A retry has forgotten the failure or the cancellation of this step. The value is its fingerprint, or `true`.
         case redone
+        /// The handler of a failure or of a cancellation has made this call.
+        case handling
         /// A retry has restarted a stopped function, or the timeouts that were open at the run's timeout.
         case restarted
         /// At a retry, this checkpoint or stream had as many values as the occurrence says. No later call takes one of them.

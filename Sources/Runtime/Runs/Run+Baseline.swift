@@ -70,14 +70,21 @@ extension Run {
     mutating func acceptHistory(afterFailureAt time: Int64?, redoing steps: [StepKey], _ context: ApplyContext) {
         guard let time, context.featureLevel >= FeatureLevel.release4 else { return acceptHistory(context) }
         // The value says whether the markers list all steps that are redone.
-        let isListed = steps.count <= 100
-        record(Array("\(isListed)".utf8), as: ReplayMarker.retried(at: time).key, context)
-        for step in isListed ? steps : [] {
+        record(Array("\(steps.count <= Self.redoneStepsMax)".utf8), as: ReplayMarker.retried(at: time).key, context)
+        markRedone(steps, context)
+        markWrites(afterFailureAt: time, context)
+        record(Array("\(min(time, checkedUntil))".utf8), as: Self.baselineKey, context)
+    }
+
+    private static let redoneStepsMax = 100
+
+    /// Keeps the keys and the fingerprints of the steps that a retry forgets, unless they are too many.
+    mutating func markRedone(_ steps: [StepKey], _ context: ApplyContext) {
+        guard context.featureLevel >= FeatureLevel.release4, steps.count <= Self.redoneStepsMax else { return }
+        for step in steps {
             let value = JSONText.string(String(fingerprint(of: step), radix: 16)).bytes
             record(value, as: ReplayMarker(.redone, RecordKey(.step, step)).key, context)
         }
-        markWrites(afterFailureAt: time, context)
-        record(Array("\(min(time, checkedUntil))".utf8), as: Self.baselineKey, context)
     }
 
     /// Marks the checkpoints and streams that a failure's handler may have written to.

@@ -31,6 +31,9 @@ extension WorkflowState {
                     run.acceptHistory(
                         afterFailureAt: run.firstFailure(of: plan), redoing: plan.steps + plan.interruptedSteps, context
                     )
+                } else {
+                    // Otherwise the last of parallel calls would look like one that a deploy has added.
+                    run.markRedone(plan.steps.filter { $0.occurrence > 0 && run.fingerprint(of: $0) != 0 }, context)
                 }
                 if run.firstFailure(of: plan) == nil { run.markWrites(afterFailureAt: nil, context) }
                 run.forget(plan, context)

@@ -122,6 +122,7 @@ extension HostedExecution {
             }
             var scope = branch
             scope.handledError = state.handles.handled.removeValue(forKey: item.call)
+            if item.flags.contains(.inHandler) { scope.isInErrorHandler = true }
             // It cannot run before this method has returned, because both need the executor.
             let task = Task(executorPreference: execution.executor) { [scope] in
                 await BranchScope.$current.withValue(scope) { await self.call(item) }

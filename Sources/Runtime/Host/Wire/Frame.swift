@@ -69,6 +69,8 @@ struct Frame: Sendable, Equatable {
         static let longHistory = Flags(rawValue: 16384)
         /// On a `request` between processes that share a directory: its host wants values as they were written.
         static let verbatim = Flags(rawValue: 0x8000)
+        /// On calls: the branch is handling a call's failure or a cancellation.
+        static let inHandler = Flags(rawValue: 0x8000)
     }
 
     static let headerSize = 32

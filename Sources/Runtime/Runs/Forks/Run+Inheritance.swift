@@ -16,7 +16,7 @@ extension Run {
                 .descending?, .uncancelled?, .preempted?, .shadowed?, .misordered?, .validated?:
                 return
             case .added?, .bypassed?, .edited?, .shifted?, .drawn?, .ignoredMember?, .overtaken?, .overlapping?,
-                .postponed?, .unfinished?:
+                .postponed?, .unfinished?, .handling?:
                 if step.recordedAt >= moment { return }
             case .redone? where step.recordedAt >= moment:
                 // With the fingerprint, an earlier equal call of the fork would take this key.

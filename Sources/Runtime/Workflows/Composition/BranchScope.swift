@@ -19,6 +19,8 @@ package struct BranchScope: Sendable {
     var step: StepScope?
     /// An error of the function's own that this call cleans up after. A replay checks the call like an undo step.
     package var handledError: (any Error)?
+    /// The code handles a call's failure or a cancellation. Only a host can tell that.
+    package var isInErrorHandler = false
     /// The headers that steps, children and signals get from here.
     package var headers: [String: String] = [:]
     /// Inside the handler of a signal or an update, its message.

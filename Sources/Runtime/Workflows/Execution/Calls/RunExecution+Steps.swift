@@ -115,6 +115,7 @@ extension RunExecution {
                 return (reply, nil)
             }
             try await admit(step: record, traits, hasFingerprint: call.arguments != nil)
+            markIfInErrorHandler(record, scope)
             let end = try await attempts(at: step, call, scope) { try await body($0, step) }
             if let batch, case .outcome(.value) = end.0 { self.record(batch, of: record) }
             if case .cancelled = end.0 { restore(.atPosition) } else { restore(observation) }

@@ -55,6 +55,9 @@ struct CallMatcher {
         var count = 1
     }
 
+    /// Markers stay in memory, and a handler may contain a long loop.
+    private static let handlerMarkersMax = 1000
+
     /// Calls that are inserted before a reserved record are counted under their name with this suffix.
     private static let insertedSuffix = "[$new]"
 
@@ -87,6 +90,14 @@ struct CallMatcher {
     /// The records that went by position, by fingerprint, with the position and `newCallCount` of that moment.
     private(set) var takenByPosition:
         [UInt64: (record: RecordKey, time: Int64, call: UInt64, position: Int64, newCalls: Int)] = [:]
+    /// The latest of those for each name, unless an acceptance or a fork covers it, and the position of that moment.
+    private var lastEdited: [ByteText: (record: RecordKey, position: Int64)] = [:]
+    /// A call without a record that began together with an edited one of its name. A deploy may have inserted a call, so
+    /// that each later one has moved to the next record.
+    private(set) var surplus: (call: RecordKey, edited: RecordKey)?
+    /// A retry has forgotten steps that `forgotten` lacks.
+    private var hasUnlistedRetry = false
+    private var handlerMarkerCount = 0
     private var newCallCount = 0
     /// The unfinished steps that went by position, and whether their new call has started.
     private var continued: [RecordKey: Bool] = [:]
@@ -115,6 +126,8 @@ struct CallMatcher {
             if !InnerKey.isInner(key) { lastStepAt = max(lastStepAt, step.recordedAt) }
             guard let marker = ReplayMarker(key) else { return }
             markers[marker] = step.recordedAt
+            if marker.kind == .handling { handlerMarkerCount += 1 }
+            if marker.kind == .retried, step.value == Array("false".utf8) { hasUnlistedRetry = true }
             if marker.kind == .written { retriedWrites[marker.call.key.name, default: []].append(.init(key, step)) }
         }
         retries = markers.filter { $0.key.kind == .retried }.map {
@@ -286,6 +299,19 @@ struct CallMatcher {
         return ReplayMarker(kind, key)
     }
 
+    /// Returns the marker for an error handler's call, if it needs one.
+    mutating func markHandling(_ call: RecordKey) -> ReplayMarker? {
+        let fingerprint = fingerprint(of: call)
+        guard fingerprint != 0, !Fingerprint.isUndo(fingerprint), handlerMarkerCount < Self.handlerMarkersMax,
+            let marker = mark(.handling, call)
+        else { return nil }
+        handlerMarkerCount += 1
+        return marker
+    }
+
+    /// Returns the latest record of a name that went to a call with other arguments.
+    func editedRecord(named name: ByteText) -> RecordKey? { lastEdited[name]?.record }
+
     /// Whether a call that is made at `position` comes too late to be the record's call. An acceptance of another
     /// difference does not change that, because the call would never run.
     func isStale(_ record: Record, at position: Int64) -> Bool {
@@ -337,12 +363,16 @@ struct CallMatcher {
 
 extension CallMatcher {
     /// Matches a step, a child's start or a signal to another run.
-    mutating func matchStep(_ call: UInt64, cursor: inout StepKey, at position: HistoryPosition, isTransactional: Bool)
-        -> Decision
-    {
+    mutating func matchStep(
+        _ call: UInt64, cursor: inout StepKey, at position: HistoryPosition, isTransactional: Bool,
+        isInErrorHandler: Bool = false
+    ) -> Decision {
         let ordinal = ordinals[call]?.next ?? 0
         let fingerprint = expectedFingerprint(of: call, ordinal, cursor.name, at: position.ofWaits)
-        let decision = hasRecords ? choose(call, fingerprint, cursor: cursor, at: position) : .take(cursor)
+        let decision =
+            hasRecords
+            ? choose(call, fingerprint, cursor: cursor, at: position, isInErrorHandler: isInErrorHandler)
+            : .take(cursor)
         guard case .take(let step, var marker, _) = decision else { return decision }
         let key = RecordKey(.step, step)
         if isTransactional, let record = unclaimed[key], record.isUnfinished,
@@ -356,7 +386,12 @@ extension CallMatcher {
         } else {
             takenInserted.insert(key)
         }
-        if hasRecords { forgotten[key] = nil }
+        if hasRecords, forgotten.removeValue(forKey: key) == nil, step.name == cursor.name, unclaimed[key] == nil,
+            !hasUnlistedRetry, let edited = lastEdited[step.name], edited.position == position.ofWaits,
+            open[edited.record] != nil
+        {
+            surplus = surplus ?? (key, edited.record)
+        }
         ordinals[call] = Ordinals(next: ordinal + 1, open: (ordinals[call]?.open ?? 0) + 1)
         open[key] = (fingerprint, call)
         guard hasRecords, let record = unclaimed.removeValue(forKey: key), record.fingerprint != 0,
@@ -365,13 +400,16 @@ extension CallMatcher {
         // A finished record keeps its fingerprint, so that the next replay makes the same decision.
         if record.isUnfinished { continued[key] = false } else { open[key] = (record.fingerprint, nil) }
         takenByPosition[record.fingerprint] = (key, record.time, call, position.ofWaits, newCallCount)
+        if record.time > baseline || orderedUntil != .min && orderedUntil != .max {
+            lastEdited[step.name] = (key, position.ofWaits)
+        }
         if !isStrict { marker = marker ?? mark(.edited, key) }
         return .take(step, marker: marker, match: .byPosition)
     }
 
-    private mutating func choose(_ call: UInt64, _ fingerprint: UInt64, cursor: StepKey, at replay: HistoryPosition)
-        -> Decision
-    {
+    private mutating func choose(
+        _ call: UInt64, _ fingerprint: UInt64, cursor: StepKey, at replay: HistoryPosition, isInErrorHandler: Bool
+    ) -> Decision {
         let position = replay.ofWaits
         var key = RecordKey(.step, cursor)
         if unclaimed[key]?.fingerprint == 0 || has(.positional, key) { return .take(cursor) }
@@ -400,13 +438,17 @@ extension CallMatcher {
         // Only the last record of a name can precede a wait that was too young to be recorded.
         let passedUntil = unclaimed[key]?.time == latest[cursor.name] ? replay.ofAllWaits : position
         if isAccepted(passing: key) {
-            while unclaimed[key]?.time ?? .max < min(passedUntil, acceptedPassingUntil) || isRolledBack(key) {
+            while unclaimed[key]?.time ?? .max < min(passedUntil, acceptedPassingUntil) || isRolledBack(key)
+                || !isInErrorHandler && isAccepted(passing: key) && isOfRetriedHandler(key)
+            {
                 key.key.occurrence += 1
             }
         }
         guard let record = unclaimed[key] else { return start(call, as: key.key, at: position) }
         guard isOpen(key, record, to: call) else { return .take(insert(call, before: key, at: position)) }
-        if isStale(record, at: passedUntil) || isRolledBack(key) || isOfFailedPath(record, at: position) {
+        if isStale(record, at: passedUntil) || isRolledBack(key) || isOfFailedPath(record, at: position)
+            || !isInErrorHandler && isOfRetriedHandler(key)
+        {
             return .pause(key)
         }
         return isGuarded(key, record, from: call) ? .differs(key) : .take(key.key)
@@ -422,6 +464,12 @@ extension CallMatcher {
         if takenByPosition.values.contains(where: { $0.record.key.name == key.key.name }) { return true }
         // A step that began after a retried failure may be cleanup, which the function calls after the redone step.
         return known != 0 && (isStrict || !retries.contains { $0.failedAt <= laterStart && laterStart < $0.retriedAt })
+    }
+
+    /// Whether the handler of a retried failure has made a record. A branch that has outlived that failure reaches it
+    /// before the redone step ends.
+    private func isOfRetriedHandler(_ key: RecordKey) -> Bool {
+        !retries.isEmpty && has(.handling, key) && isBetweenFailureAndRetry(key)
     }
 
     /// Whether a record may go to a call with another fingerprint.

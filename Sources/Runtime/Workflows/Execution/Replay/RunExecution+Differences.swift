@@ -80,6 +80,7 @@ extension RunExecution {
                 "this code starts step \(call.key), which is recorded as \(moved.key): a map of that name was added or "
                     + "removed, or its keys or its order have changed", accepting: "runs the step again")
         }
+        try checkShiftedCall(call, before: later)
         try admit(call, before: later, hasEffect: hasEffect)
         if call.isEffectOrSignal { markMissingPatches(until: position) }
     }

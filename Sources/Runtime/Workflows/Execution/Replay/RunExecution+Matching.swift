@@ -76,8 +76,11 @@ extension RunExecution {
         }
         let swapped = masked == arguments ? nil : swappedAwakeable(in: arguments, of: name, call)
         var isByPosition = false
+        let isInErrorHandler = BranchScope.current.isInErrorHandler
         let step = try match(name, .step) { matcher, cursor, position in
-            let decision = matcher.matchStep(call, cursor: &cursor, at: position, isTransactional: isTransactional)
+            let decision = matcher.matchStep(
+                call, cursor: &cursor, at: position, isTransactional: isTransactional,
+                isInErrorHandler: isInErrorHandler)
             if case .take(_, _, .byPosition) = decision { isByPosition = true }
             return decision
         }
@@ -188,7 +191,9 @@ extension RunExecution {
         var hasOutcome = true
         defer { close(RecordKey(.step, step), hasOutcome: hasOutcome) }
         do {
-            return try await body()
+            let value = try await body()
+            markIfInErrorHandler(RecordKey(.step, step), BranchScope.current)
+            return value
         } catch {
             hasOutcome = !(error is CancellationError) && (error as? WorkflowError)?.code != .cancelled
             throw error
@@ -288,6 +293,11 @@ extension RunExecution {
         }
     }
 
+    /// After a retry, the record of such a call must not go to a branch that has outlived the failure.
+    func markIfInErrorHandler(_ call: RecordKey, _ scope: BranchScope) {
+        if scope.isInErrorHandler, let marker = state.withLock({ $0.matcher.markHandling(call) }) { record(marker) }
+    }
+
     /// Stops the execution, so that the next one replays with the marker.
     private func rematch(with marker: ReplayMarker) -> CancellationError {
         guard !isOver else { return CancellationError() }
@@ -306,14 +316,25 @@ extension RunExecution {
             try pause(passing: patch, at: call, keepsRecord: call.kind != .step)
         }
         if let marker = state.withLock({ $0.matcher.droppedTimer() }) { throw rematch(with: marker) }
+        if let (call, edited) = state.withLock({ $0.matcher.surplus }) {
+            throw pause(shifting: call, to: "is not recorded beside the parallel calls of its name", after: edited)
+        }
         try checkFailedBranch()
         try checkOutlastedWait()
         let shifted = state.withLock { $0.unclaimed.takeShiftedValue(at: $0.scheduler.position.ofWaits, $0.names) }
         if let shifted { try noteShift(of: shifted.key) }
     }
 
-    /// Call this before a new at-most-once step. If an added call has taken a record by position, that record's own call
-    /// looks new, and so do the calls that follow from it.
+    /// Call this before a call that is new before a record. If an added call has taken a record by position, that
+    /// record's own call looks new, and so do the calls that follow from it.
+    func checkShiftedCall(_ call: RecordKey, before later: RecordKey) throws {
+        guard call.kind == .step, !isStrict,
+            let edited = state.withLock({ $0.matcher.editedRecord(named: call.key.name) })
+        else { return }
+        throw pause(shifting: call, to: "is new before the recorded \(later.kind) \(later.key)", after: edited)
+    }
+
+    /// The same for a new at-most-once step, after an edited call of any name.
     func checkShiftedCalls(before step: RecordKey) throws {
         guard step.key.occurrence > 0, !isStrict, let later = laterRecord,
             let taken = state.withLock({ $0.matcher.takenByPosition.values.map(\.record).min() })
@@ -323,6 +344,13 @@ extension RunExecution {
                 + "\(later.key), and a call with other arguments has taken the recorded step \(taken.key)",
             remedy: "roll back, or guard the added calls with 'patched'",
             accepting: "starts the step, which repeats an earlier one if that record belongs to another call")
+    }
+
+    private func pause(shifting call: RecordKey, to place: String, after edited: RecordKey) -> CancellationError {
+        pause(
+            "step \(call.key) \(place), and a call with other arguments has taken the recorded step \(edited.key)",
+            remedy: "if this code has inserted a call before recorded ones, keep their arguments or roll back",
+            accepting: "matches the calls by position, which is right if they have kept their places")
     }
 
     /// Call this before a step with a fingerprint runs. If a deploy drops one of parallel calls and edits the others, each
