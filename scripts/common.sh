@@ -19,3 +19,10 @@ no_arguments() {
     *) refuse "$1" ;;
     esac
 }
+
+# Runs `swift build`. The compiler takes less CPU time with jemalloc, so it gets that if it is installed.
+swift_build() {
+    local allocator
+    allocator=/usr/lib/$(uname --machine)-linux-gnu/libjemalloc.so.2
+    if [[ -e $allocator ]]; then LD_PRELOAD=$allocator swift build "$@"; else swift build "$@"; fi
+}
