@@ -333,3 +333,22 @@ async def test_a_deploy_that_inserts_a_parallel_call_before_a_retry_repeats_no_o
         else:
             await run.result(timeout=30)
     assert sorted(bank.paid) == (others if inserts else [*names])
+
+
+@pytest.mark.parametrize("inserts", [False, True])
+async def test_a_deploy_that_inserts_a_call_into_a_loop_before_the_failed_step_repeats_no_other(inserts):
+    bank = Bank()
+
+    @flotilla.workflow
+    async def payroll() -> None:
+        for name in ("amy", "ann", "cat") if bank.is_deployed and inserts else ("ann", "cat"):
+            await bank.pay(name, "EUR" if bank.is_deployed else "")
+        await bank.pay.options(name="close")("bob")
+
+    async with node_with(payroll) as node:
+        await bank.deploy_and_retry(run := await node.start(payroll))
+        if inserts:
+            assert "new before the recorded step close" in await reason_for_pause(run)
+        else:
+            await run.result(timeout=30)
+    assert bank.paid == (["ann", "cat"] if inserts else ["ann", "cat", "bob"])

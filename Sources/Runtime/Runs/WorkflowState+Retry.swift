@@ -32,8 +32,8 @@ extension WorkflowState {
                         afterFailureAt: run.firstFailure(of: plan), redoing: plan.steps + plan.interruptedSteps, context
                     )
                 } else {
-                    // Otherwise the last of parallel calls would look like one that a deploy has added.
-                    run.markRedone(plan.steps.filter { $0.occurrence > 0 && run.fingerprint(of: $0) != 0 }, context)
+                    // A replay tells these from the calls that a deploy has added.
+                    run.markRedone(plan.steps.filter { run.fingerprint(of: $0) != 0 }, context)
                 }
                 if run.firstFailure(of: plan) == nil { run.markWrites(afterFailureAt: nil, context) }
                 run.forget(plan, context)

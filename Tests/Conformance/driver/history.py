@@ -13,9 +13,10 @@ from .scenarios import Scenario
 #: Records whose values are random, or depend on timing.
 _VARYING = ("$now", "$random", "$uuid", "$child/", "$cancelled", "$inner/accepted", "token")
 #: Markers that depend on the loss of an owner, on the length of a wait, or on the language.
-_MARKERS = tuple(
-    f"$inner/{kind}"
-    for kind in ("in-doubt ", "awaited ", "joining sagas", "inexact ", "idle ", "batch ", "thrown ", "validated ")
+_MARKERS = (
+    "$inner/joining sagas",
+    *(f"$inner/{kind} " for kind in ("in-doubt", "awaited", "inexact", "idle", "batch", "thrown", "validated")),
+    "$inner/handling ",
 )
 
 

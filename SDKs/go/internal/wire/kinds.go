@@ -103,4 +103,5 @@ const (
 	Abandoned      Flags = 4096
 	Validate       Flags = 8192
 	LongHistory    Flags = 16384
+	InHandler      Flags = 32768
 )

@@ -312,6 +312,12 @@ struct CallMatcher {
     /// Returns the latest record of a name that went to a call with other arguments.
     func editedRecord(named name: ByteText) -> RecordKey? { lastEdited[name]?.record }
 
+    /// Returns a step that a retry has forgotten, if a new call overtakes it before anything else has happened.
+    func forgottenStep(overtakenBy call: RecordKey, at position: Int64) -> RecordKey? {
+        guard !has(.redone, call), !hasUnlistedRetry else { return nil }
+        return forgotten.keys.filter { markers[ReplayMarker(.redone, $0)] ?? .min > position }.min()
+    }
+
     /// Whether a call that is made at `position` comes too late to be the record's call. An acceptance of another
     /// difference does not change that, because the call would never run.
     func isStale(_ record: Record, at position: Int64) -> Bool {

@@ -52,6 +52,7 @@ extension RunExecution {
             }
             try checkPassedMessages(before: call)
             try checkRetried(call, madeAt: position)
+            try checkShiftedCall(call, before: nil)
             markBypassedCalls()
             if call.isEffectOrSignal { markMissingPatches(until: position) }
             return markIfAccepted(call, madeAt: position)

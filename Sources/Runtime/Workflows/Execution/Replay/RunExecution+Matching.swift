@@ -325,11 +325,13 @@ extension RunExecution {
         if let shifted { try noteShift(of: shifted.key) }
     }
 
-    /// Call this before a call that is new before a record. If an added call has taken a record by position, that
+    /// Call this before a call that is not in the history. If an added call has taken a record by position, that
     /// record's own call looks new, and so do the calls that follow from it.
-    func checkShiftedCall(_ call: RecordKey, before later: RecordKey) throws {
+    func checkShiftedCall(_ call: RecordKey, before later: RecordKey?) throws {
         guard call.kind == .step, !isStrict,
-            let edited = state.withLock({ $0.matcher.editedRecord(named: call.key.name) })
+            let edited = state.withLock({ $0.matcher.editedRecord(named: call.key.name) }),
+            let later = later
+                ?? state.withLock({ $0.matcher.forgottenStep(overtakenBy: call, at: $0.scheduler.position.ofWaits) })
         else { return }
         throw pause(shifting: call, to: "is new before the recorded \(later.kind) \(later.key)", after: edited)
     }
@@ -348,9 +350,10 @@ extension RunExecution {
 
     private func pause(shifting call: RecordKey, to place: String, after edited: RecordKey) -> CancellationError {
         pause(
-            "step \(call.key) \(place), and a call with other arguments has taken the recorded step \(edited.key)",
-            remedy: "if this code has inserted a call before recorded ones, keep their arguments or roll back",
-            accepting: "matches the calls by position, which is right if they have kept their places")
+            "step \(call.key) \(place), and a call with other arguments has taken the recorded step \(edited.key); "
+                + "calls were added, or the code loops over a set",
+            remedy: "roll back, or guard the added calls with 'patched'",
+            accepting: "starts the step, which repeats a recorded call if one was inserted before edited ones")
     }
 
     /// Call this before a step with a fingerprint runs. If a deploy drops one of parallel calls and edits the others, each

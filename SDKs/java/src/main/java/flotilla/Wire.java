@@ -100,6 +100,7 @@ final class Wire {
     static final int FLAG_ABANDONED = 4096;
     static final int FLAG_VALIDATE = 8192;
     static final int FLAG_LONG_HISTORY = 16384;
+    static final int FLAG_IN_HANDLER = 32768;
 
     private Wire() {}
 }
