@@ -18,6 +18,9 @@ os.environ.update(OPENAI_AGENTS_DISABLE_TRACING="1", OTEL_SDK_DISABLED="true", P
 os.environ.update({f"{prefix}_TRACING{end}": "false" for prefix in ("LANGSMITH", "LANGCHAIN") for end in ("", "_V2")})
 os.environ.update(NO_PROXY="127.0.0.1", no_proxy="127.0.0.1", OPENAI_API_KEY="unused")
 os.environ.update(PYDANTIC_AI_REQUIRE_CONFORMANCE_EXTRAS="1")
+# Each HTTP client would parse the system's bundle of certificates. A folder is read on demand, and the mock needs none.
+os.environ.pop("SSL_CERT_FILE", None)
+os.environ.update(SSL_CERT_DIR=str(Path(__file__).parent))
 
 
 @pytest.fixture(scope="session")

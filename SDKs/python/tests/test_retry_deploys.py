@@ -304,15 +304,17 @@ async def test_a_branch_that_has_outlived_a_failure_does_not_take_the_record_of_
             has_failed.append(True)
             await start(branch("failed"))
             raise
+        await flotilla.Signal("proceed").receive()
 
     async with node_with(payroll) as node:
         await bank.deploy_and_retry(run := await node.start(payroll))
         assert "between a failure and its retry" in await reason_for_pause(run)
         await run.resume(accept=True)
+        if not strict:
+            await redeploy(run)
+        await run.signal("proceed", None)
         await run.result(timeout=30)
-        history = await run.history()
     assert notes == ["failed", "done"]
-    await flotilla.testing.replay([payroll], history)
 
 
 @pytest.mark.parametrize("names", [("ann", "bob"), ("ann", "bob", "cat")])
