@@ -488,7 +488,8 @@ async def test_a_clock_in_the_prompt_does_not_keep_a_test_replaying(caplog):
     caplog.clear()
 
 
-async def test_an_added_question_does_not_make_an_edited_one_repeat_its_at_most_once_tool(caplog):
+@pytest.mark.parametrize("at_most_once", [False, True])
+async def test_an_added_question_does_not_make_an_edited_one_repeat_its_tool(at_most_once, caplog):
     async def pay() -> None:
         payments.append(True)
 
@@ -498,13 +499,13 @@ async def test_an_added_question_does_not_make_an_edited_one_repeat_its_at_most_
             await ask(question)
         await flotilla.agents.approval("end")
 
-    ask, questions, payments = SHOPS["openai-agents"](pay, at_most_once=True), ["pay today"], []
+    ask, questions, payments = SHOPS["openai-agents"](pay, at_most_once=at_most_once), ["pay today"], []
     async with asyncio.timeout(30), flotilla.Node([shop], memory=True) as node:
         await events_of(run := await node.start(shop), ApprovalRequest, 1)
         await evict(run)
         questions = ["hello", "pay tomorrow"]
         await run.resume()
-        assert "starts the at-most-once step tool:pay#1" in await reason_for_pause(run)
+        assert "step model#2 is new before the recorded step" in await reason_for_pause(run)
     assert len(payments) == 1
     caplog.clear()
 
