@@ -16,7 +16,7 @@ _VARYING = ("$now", "$random", "$uuid", "$child/", "$cancelled", "$inner/accepte
 _MARKERS = (
     "$inner/joining sagas",
     *(f"$inner/{kind} " for kind in ("in-doubt", "awaited", "inexact", "idle", "batch", "thrown", "validated")),
-    "$inner/handling ",
+    *(f"$inner/{kind} " for kind in ("handling", "redone")),
 )
 
 
