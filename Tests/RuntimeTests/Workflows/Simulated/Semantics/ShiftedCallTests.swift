@@ -67,12 +67,12 @@ import Testing
         }
         try await play(rounds("old")) { simulation in
             try await deploy(rounds("added", "edited"), simulation)
-            #expect(try await pauseReason(simulation).contains("at-most-once step pay#1"))
+            #expect(try await pauseReason(simulation).contains("step ask#1 is new before"))
             try await deploy(rounds("old"), simulation)
             try await simulation.signal("run", Semantics.proceed, 1)
             #expect(try await simulation.status() == .completed)
         }
-        #expect(world.effects == ["ask old", "pay a", "ship", "ask edited"])
+        #expect(world.effects == ["ask old", "pay a", "ship"])
     }
 
     @Test(
