@@ -13,11 +13,8 @@ from .scenarios import Scenario
 #: Records whose values are random, or depend on timing.
 _VARYING = ("$now", "$random", "$uuid", "$child/", "$cancelled", "$inner/accepted", "token")
 #: Markers that depend on the loss of an owner, on the length of a wait, or on the language.
-_MARKERS = (
-    "$inner/joining sagas",
-    *(f"$inner/{kind} " for kind in ("in-doubt", "awaited", "inexact", "idle", "batch", "thrown", "validated")),
-    *(f"$inner/{kind} " for kind in ("handling", "redone")),
-)
+_MARKER_KINDS = ("in-doubt", "awaited", "inexact", "idle", "batch", "thrown", "validated", "handling", "redone")
+_MARKERS = ("$inner/joining sagas", *(f"$inner/{kind} " for kind in _MARKER_KINDS))
 
 
 def _portable(value: Any) -> Any:
