@@ -39,6 +39,7 @@ from . import (
     _langgraph_chains,
     _langgraph_numbers,
     _langgraph_refusals,
+    _langgraph_routes,
     _langgraph_sends,
     _langgraph_step_nodes,
     _langgraph_steps,
@@ -212,6 +213,7 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
     if in_workflow():
         await record_seed()
         await _langgraph_versions.note_graph()
+        _langgraph_routes.note_graph(self.config)
         if self.checkpointer and not self.is_nested:
             await _enter_thread(self.checkpointer, self.checkpoint_config, self.input)
         # A workflow closes an abandoned stream only at its end, which is too late to save the thread.
@@ -315,7 +317,8 @@ async def _back_off(seconds: float) -> None:
     await asyncio.sleep(seconds)
 
 
-async def _record_stops() -> None:
+async def _record_progress(run: AgentRun) -> None:
+    await _langgraph_routes.check_routes(run)
     await interrupt_ids().record()
     await breakpoints().record()
 
@@ -339,9 +342,9 @@ def _as_streamed_agent_run(method: Any) -> Any:
                     finally:
                         outer_nodes.set(before)
                         running_graphs.set(graphs)
-                await _record_stops()
+                await _record_progress(run)
                 yield part
-            await _record_stops()
+            await _record_progress(run)
 
     @functools.wraps(method)
     def stream(graph: Any, input: Any, config: Any = None, **kwargs: Any) -> Any:
@@ -401,6 +404,7 @@ def install() -> None:
     _langgraph_chains.install()
     _langgraph_numbers.install()
     _langgraph_refusals.install()
+    _langgraph_routes.install()
     _langgraph_sends.install()
     _langgraph_step_nodes.install()
     _langgraph_versions.install()

@@ -13,7 +13,7 @@ from ._langgraph_repeats import outer_nodes, running_node
 from ._langgraph_states import commands_in
 
 #: Begins the channel that starts a node.
-_NODE = "branch:to:"
+NODE = "branch:to:"
 #: Begins a name in the graph around this one.
 _PARENT = "^"
 
@@ -28,7 +28,7 @@ def channels() -> Collection[str]:
 def _targets(goto: object) -> Iterator[str]:
     for each in goto if isinstance(goto, list | tuple) else [goto]:
         if isinstance(each, Send | str):
-            yield _NODE + (each.node if isinstance(each, Send) else each)
+            yield NODE + (each.node if isinstance(each, Send) else each)
 
 
 def names_in(result: object, known: Collection[str]) -> list[str]:
@@ -50,7 +50,7 @@ def check_names(subject: str, names: Collection[str], known: Collection[str]) ->
     """Takes those of a record."""
     for name in (each for each in names if each not in known):
         required("a graph").doubt(
-            f"{subject} names '{name.removeprefix(_PARENT).removeprefix(_NODE)}', which its "
+            f"{subject} names '{name.removeprefix(_PARENT).removeprefix(NODE)}', which its "
             "graph lacks; that is right if a deploy has removed that key or node, but a renamed one would be lost"
         )
 

@@ -14,6 +14,7 @@ from langgraph.types import Command, Send
 
 from .._execution import in_workflow, required
 from ._decisions import decisions
+from ._langgraph_edges import Edges
 from ._langgraph_node_kinds import called_steps, step_name
 from ._langgraph_renames import check_names
 from ._langgraph_repeats import running_graphs, running_node
@@ -47,6 +48,8 @@ class _Shape:
     #: The step of each node that is one, and the `called_steps` of each other node that has those.
     step_nodes: dict[str, str] = dataclasses.field(default_factory=dict)
     callers: dict[str, list[str]] = dataclasses.field(default_factory=dict)
+    #: The members of its `Edges`.
+    edges: dict[str, Any] = dataclasses.field(default_factory=dict)
 
     @classmethod
     def of(cls, graph: Any) -> "_Shape":
@@ -58,6 +61,7 @@ class _Shape:
             sorted({*_steps_of(graph)}),
             {node: step for node, each in nodes.items() if (step := step_name(each)) is not None},
             {node: steps for node, each in nodes.items() if (steps := called_steps(each)) is not None},
+            vars(Edges.of(graph)),
         )
 
     def replaces(self, node: str, step: str | None) -> bool:
@@ -106,6 +110,9 @@ class _Version:
         formers = await decisions().fixed(f"former graphs:{digest(self._shape)}", formers, 0)
         self._formers = [_Shape(**each) for each in formers]
         self.lost_keys = {key for each in self._formers for key in each.keys}.difference(self._shape.keys)
+
+    def edges(self) -> list[Edges]:
+        return [Edges(**each.edges) for each in (self._shape, *(self._formers or ())) if each.edges]
 
     def has_step(self, name: str) -> bool:
         return name in self._shape.steps
@@ -168,6 +175,11 @@ async def note_graph() -> None:
         known, shape = _by_shape(), _Shape.of(graph)
         _versions()[graph] = version = known.setdefault(repr(shape), _Version(shape, len(known)))
         await version.find_formers()
+
+
+def edges_of_running_graph() -> list[Edges]:
+    """Returns its own, and then those of its former versions."""
+    return version.edges() if (version := _running()) is not None else []
 
 
 async def check_node(config: Any) -> None:

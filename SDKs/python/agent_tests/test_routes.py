@@ -1,0 +1,209 @@
+"""A deploy changes the route that a graph has already taken."""
+
+import asyncio
+import operator
+from typing import Annotated, Literal, TypedDict
+
+import pytest
+from langchain_core.runnables import RunnableLambda
+from langgraph.graph import END, START, StateGraph
+from langgraph.types import Command, Send, interrupt
+
+import flotilla
+from flotilla.langgraph import checkpointer
+from shops import deployed, reason_for_pause
+from test_step_nodes import nothing
+
+pytestmark = pytest.mark.flotilla
+
+
+class Order(TypedDict, total=False):
+    amount: int
+    done: Annotated[list, operator.add]
+
+
+@pytest.fixture
+def ledger():
+    return []
+
+
+def shop(ledger, first=nothing, names=("refund", "reject")):
+    builder = StateGraph(Order).add_node("review", first).add_edge(START, "review")
+    for name in names:
+        step = flotilla.step(lambda amount, name=name: ledger.append((name, amount)), name=name)
+
+        async def node(state, step=step):
+            await step(state["amount"])
+            return {"done": [step.name]}
+
+        builder.add_node(name, node)
+    return builder
+
+
+def by_router(ledger, target):
+    return shop(ledger).add_conditional_edges("review", lambda state: target)
+
+
+def by_runnable(ledger, target):
+    return shop(ledger).add_conditional_edges("review", RunnableLambda(lambda state: target, name="route"))
+
+
+def by_entry(ledger, target):
+    return shop(ledger).add_conditional_edges(START, lambda state: target).add_edge("review", END)
+
+
+def by_command(ledger, target):
+    return shop(ledger, lambda state: Command(goto=target))
+
+
+def by_declared_command(ledger, target):
+    def review(state) -> Command[Literal["refund", "reject", "__end__"]]:
+        return Command(goto=target)
+
+    return shop(ledger, review)
+
+
+def by_send(ledger, target):
+    return shop(ledger).add_conditional_edges("review", lambda state: [Send(target, state)])
+
+
+def by_edge(ledger, target):
+    return shop(ledger).add_edge("review", target)
+
+
+def in_subgraph(ledger, target):
+    return StateGraph(Order).add_node("inner", by_router(ledger, target).compile()).add_edge(START, "inner")
+
+
+def deployment(before, after, amounts=(80,)):
+    async def body(settings, wait):
+        graph = settings["builder"].compile()
+        results = await asyncio.gather(*(graph.ainvoke({"amount": each}) for each in amounts))
+        await wait()
+        return [each["done"] for each in results]
+
+    return deployed({"builder": before}, {"builder": after}, body)
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        *((each, each) for each in (by_router, by_runnable, by_command, by_send, by_edge, in_subgraph)),
+        (by_edge, by_router),
+        (by_router, by_edge),
+        (by_router, by_command),
+    ],
+)
+async def test_a_run_pauses_before_it_takes_another_route(ledger, before, after):
+    async with deployment(before(ledger, "refund"), after(ledger, "reject")) as run:
+        assert "after node 'review', a graph has continued with 'refund', and now" in await reason_for_pause(run)
+    assert ledger == [("refund", 80)]
+
+
+async def test_a_run_pauses_before_it_takes_another_entry(ledger):
+    async with deployment(by_entry(ledger, "refund"), by_entry(ledger, "reject")) as run:
+        assert "after node '__start__'" in await reason_for_pause(run)
+    assert ledger == [("refund", 80)]
+
+
+@pytest.mark.parametrize("build", [by_router, by_declared_command])
+@pytest.mark.parametrize(("before", "after"), [(END, "refund"), ("refund", END)])
+async def test_a_run_pauses_if_its_graph_would_end_at_another_place(ledger, build, before, after):
+    async with deployment(build(ledger, before), build(ledger, after)) as run:
+        assert f"continued with '{before}', and now would with '{after}'" in await reason_for_pause(run)
+    assert len(ledger) == (before != END)
+
+
+async def test_an_operator_may_accept_the_other_route(ledger, caplog):
+    async with deployment(by_router(ledger, "refund"), by_router(ledger, "reject")) as run:
+        await reason_for_pause(run)
+        await run.resume(accept=True)
+        while len(ledger) < 2:
+            await asyncio.sleep(0.01)
+    assert ledger == [("refund", 80), ("reject", 80)]
+    caplog.clear()
+
+
+@pytest.mark.parametrize("before", [by_router, by_edge, by_command])
+@pytest.mark.parametrize("after", [by_router, by_edge, by_command])
+async def test_a_deploy_may_change_how_the_same_route_is_chosen(ledger, before, after):
+    async with deployment(before(ledger, "refund"), after(ledger, "refund")) as run:
+        assert await run.result(timeout=30) == [["refund"]]
+    assert ledger == [("refund", 80)]
+
+
+@pytest.mark.parametrize("before", [by_router, by_edge])
+async def test_a_deploy_may_insert_a_node_into_a_route(ledger, before):
+    after = before(ledger, "log").add_node("log", nothing).add_edge("log", "refund")
+    async with deployment(before(ledger, "refund"), after) as run:
+        assert await run.result(timeout=30) == [["refund"]]
+
+
+async def test_parallel_graphs_keep_their_routes_if_a_deploy_changes_their_order(ledger):
+    def build(slow):
+        async def review(state):
+            for _ in range(200 * (state["amount"] == slow)):
+                await asyncio.sleep(0)
+            return {}
+
+        return shop(ledger, review).add_conditional_edges(
+            "review", lambda s: "refund" if s["amount"] < 50 else "reject"
+        )
+
+    async with deployment(build(20), build(80), amounts=(20, 80)) as run:
+        assert await run.result(timeout=30) == [["refund"], ["reject"]]
+    assert sorted(ledger) == [("refund", 20), ("reject", 80)]
+
+
+@pytest.mark.parametrize(("is_answered", "expected"), [(False, "reject"), (True, "paused")])
+async def test_only_a_route_that_is_not_taken_yet_follows_the_new_code(ledger, is_answered, expected):
+    async def body(settings, wait):
+        builder = shop(ledger, lambda state: interrupt("ready?") and {})
+        graph = builder.add_conditional_edges("review", lambda state: settings["target"]).compile(checkpointer())
+        config = {"configurable": {"thread_id": "1"}}
+        await graph.ainvoke({"amount": 80}, config)
+        await (asyncio.sleep(0) if is_answered else wait())
+        result = await graph.ainvoke(Command(resume=True), config)
+        await (wait() if is_answered else asyncio.sleep(0))
+        return result["done"]
+
+    async with deployed({"target": "refund"}, {"target": "reject"}, body) as run:
+        if expected == "paused":
+            assert "continued with 'refund'" in await reason_for_pause(run)
+        else:
+            assert await run.result(timeout=30) == [expected]
+    assert len(ledger) == 1
+
+
+async def test_a_retry_may_lead_to_another_route(ledger):
+    errors = [ConnectionError("down")]
+
+    @flotilla.step(retry=flotilla.Retry(attempts=1))
+    def check(amount: int) -> None:
+        if errors:
+            raise errors.pop()
+
+    async def review(state):
+        try:
+            await check(state["amount"])
+        except flotilla.StepFailed as problem:
+            failures.append(problem)
+            return Command(goto="reject")
+        return Command(goto="refund")
+
+    failures = []
+
+    @flotilla.workflow
+    async def flow() -> list:
+        failures.clear()
+        result = await shop(ledger, review).compile().ainvoke({"amount": 80})
+        if failures:
+            raise failures[0]
+        return result["done"]
+
+    async with flotilla.Node([flow], memory=True) as node:
+        run = await node.start(flow)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result(timeout=30)
+        await run.retry()
+        assert await run.result(timeout=30) == ["refund"]

@@ -1,0 +1,58 @@
+"""Describes which successors of a graph's nodes are fixed, and which workflow code chooses."""
+
+import dataclasses
+from collections.abc import Collection, Iterable
+from typing import Any
+
+from langgraph._internal._runnable import RunnableCallable
+from langgraph.constants import END, START
+from langgraph.pregel import Pregel
+
+from ._langgraph_node_kinds import bound_function, step_name
+from ._outlines import is_of_application
+
+
+def _is_workflow_code(runnable: object) -> bool:
+    """A step's result has a record. The nodes and routers of a library follow a model's response, which has one too."""
+    if not isinstance(runnable, RunnableCallable):
+        return not isinstance(runnable, Pregel)
+    return step_name(runnable) is None and is_of_application(bound_function(runnable).func)
+
+
+@dataclasses.dataclass
+class Edges:
+    """Those of one version of a graph."""
+
+    #: The unconditional successors of each node.
+    plain: dict[str, list[str]]
+    #: The nodes with a router or with declared destinations, if workflow code chooses among those.
+    choosers: list[str]
+    #: The nodes whose commands no record holds.
+    unrecorded: list[str]
+
+    @classmethod
+    def of(cls, graph: Any) -> "Edges":
+        if (builder := getattr(graph, "builder", None)) is None:
+            return cls({}, [], [])
+        plain: dict[str, list[str]] = {node: [] for node in sorted([START, *builder.nodes])}
+        for start, end in sorted(builder._all_edges):
+            plain[start] += [] if end == END else [end]
+        unrecorded = sorted(node for node, each in builder.nodes.items() if _is_workflow_code(each.runnable))
+        routed = {
+            node for node, own in builder.branches.items() if any(_is_workflow_code(each.path) for each in own.values())
+        }
+        return cls(plain, sorted(routed.union(node for node in unrecorded if builder.nodes[node].ends)), unrecorded)
+
+    def is_choice(self, node: str, successors: Collection[str]) -> bool:
+        """Whether workflow code has chosen them. A node need not declare the destinations of its commands."""
+        return node in self.choosers or (
+            node in self.unrecorded and not {*self.plain[node], END}.issuperset(successors)
+        )
+
+    def reached_from(self, nodes: Iterable[str]) -> set[str]:
+        """Returns those nodes, and all that must follow them."""
+        found = set(pending := [*nodes])
+        for node in pending:
+            pending += (new := set(self.plain.get(node, ())) - found)
+            found |= new
+        return found
