@@ -1,7 +1,9 @@
 """A deploy changes the route that a graph has already taken."""
 
 import asyncio
+import enum
 import operator
+import uuid
 from typing import Annotated, Literal, TypedDict
 
 import pytest
@@ -71,6 +73,24 @@ def by_edge(ledger, target):
     return shop(ledger).add_edge("review", target)
 
 
+def by_label(ledger, target):
+    router = flotilla.step(lambda state: "label", name="route")
+    builder = shop(ledger, flotilla.step(nothing, name="review"))
+    return builder.add_conditional_edges("review", router, {"label": target})
+
+
+def by_installed_router(ledger, target):
+    def router(state):
+        return target
+
+    router.__module__ = "pytest"
+    return shop(ledger).add_conditional_edges("review", router)
+
+
+def without_the_other_node(ledger, target):
+    return shop(ledger, names=[target]).add_conditional_edges("review", lambda state: target)
+
+
 def in_subgraph(ledger, target):
     return StateGraph(Order).add_node("inner", by_router(ledger, target).compile()).add_edge(START, "inner")
 
@@ -89,6 +109,8 @@ def deployment(before, after, amounts=(80,)):
     ("before", "after"),
     [
         *((each, each) for each in (by_router, by_runnable, by_command, by_send, by_edge, in_subgraph)),
+        *((each, each) for each in (by_label, by_installed_router)),
+        (by_router, without_the_other_node),
         (by_edge, by_router),
         (by_router, by_edge),
         (by_router, by_command),
@@ -132,11 +154,80 @@ async def test_a_deploy_may_change_how_the_same_route_is_chosen(ledger, before, 
     assert ledger == [("refund", 80)]
 
 
-@pytest.mark.parametrize("before", [by_router, by_edge])
-async def test_a_deploy_may_insert_a_node_into_a_route(ledger, before):
-    after = before(ledger, "log").add_node("log", nothing).add_edge("log", "refund")
-    async with deployment(before(ledger, "refund"), after) as run:
-        assert await run.result(timeout=30) == [["refund"]]
+@pytest.mark.parametrize("build", [by_router, by_edge])
+@pytest.mark.parametrize("target", ["refund", END])
+async def test_a_deploy_may_add_or_remove_a_node_before_the_rest_of_a_route(ledger, build, target):
+    longer = build(ledger, "log").add_node("log", nothing).add_edge("log", target)
+    for versions in (longer, build(ledger, target)), (build(ledger, target), longer):
+        async with deployment(*versions) as run:
+            assert await run.result(timeout=30) == [[] if target == END else [target]]
+
+
+async def test_a_node_that_has_failed_into_its_handler_has_followed_no_edge(ledger):
+    def review(state):
+        raise ValueError("unreadable")
+
+    def build():
+        builder = shop(ledger).add_node("read", review, error_handler=lambda state: {"done": ["handled"]})
+        return builder.add_edge("review", "read").add_edge("read", "refund")
+
+    async with deployment(build(), build().add_node("other", nothing)) as run:
+        assert await run.result(timeout=30) == [["handled"]]
+
+
+@pytest.mark.parametrize("target", ["refund", "reject"])
+async def test_the_names_of_nodes_may_be_members_of_an_enum(ledger, target):
+    names = enum.Enum("Name", {"A": "refund", "B": "reject"}, type=str)
+
+    def build(target):
+        builder = StateGraph(Order).add_node(names.A, nothing).add_node(names.B, nothing)
+        return builder.add_conditional_edges(START, lambda state: names(target))
+
+    async with deployment(build("refund"), build(target).add_node("other", nothing)) as run:
+        if target == "refund":
+            assert await run.result(timeout=30) == [[]]
+        else:
+            assert "continued with 'refund'" in await reason_for_pause(run)
+
+
+def in_turn(before, after):
+    """Takes the builders and the inputs of each version."""
+
+    async def body(settings, wait):
+        results = [(await builder.compile().ainvoke(input))["done"] for builder, input in settings["runs"]]
+        await wait()
+        return sorted(results)
+
+    return deployed({"runs": before}, {"runs": after}, body)
+
+
+def by_amount(ledger):
+    return shop(ledger).add_conditional_edges("review", lambda state: "refund" if state["amount"] < 50 else "reject")
+
+
+async def test_graphs_keep_their_routes_if_their_inputs_come_in_another_order(ledger):
+    runs = [(by_amount(ledger), {"amount": each}) for each in (20, 80)]
+    async with in_turn(runs, runs[::-1]) as run:
+        assert await run.result(timeout=30) == [["refund"], ["reject"]]
+    assert len(ledger) == 2
+
+
+async def test_a_new_graph_does_not_take_the_route_of_a_past_one_after_a_deploy_has_removed_another(ledger):
+    async def body(settings, wait):
+        for builder in settings["others"]:
+            await builder.compile().ainvoke({})
+        first = await by_amount(ledger).compile().ainvoke({"amount": 20})
+        await wait()
+        return first["done"] + (await by_amount(ledger).compile().ainvoke({"amount": 80}))["done"]
+
+    async with deployed({"others": [by_router(ledger, END)]}, {"others": []}, body) as run:
+        assert await run.result(timeout=30) == ["refund", "reject"]
+
+
+async def test_a_run_pauses_if_a_deploy_changes_both_the_input_and_the_route(ledger):
+    before = [(by_router(ledger, "refund"), {"amount": 80})]
+    async with in_turn(before, [(by_router(ledger, "reject"), {"amount": 80, "done": ["checked"]})]) as run:
+        assert "continued with 'refund'" in await reason_for_pause(run)
 
 
 async def test_parallel_graphs_keep_their_routes_if_a_deploy_changes_their_order(ledger):
@@ -160,7 +251,7 @@ async def test_only_a_route_that_is_not_taken_yet_follows_the_new_code(ledger, i
     async def body(settings, wait):
         builder = shop(ledger, lambda state: interrupt("ready?") and {})
         graph = builder.add_conditional_edges("review", lambda state: settings["target"]).compile(checkpointer())
-        config = {"configurable": {"thread_id": "1"}}
+        config = {"configurable": {"thread_id": str(uuid.uuid4())}}
         await graph.ainvoke({"amount": 80}, config)
         await (asyncio.sleep(0) if is_answered else wait())
         result = await graph.ainvoke(Command(resume=True), config)

@@ -50,7 +50,7 @@ class _Start:
         return f"{self.key}:{self.requests}" if self.is_graph or not self.requests else None
 
 
-def _summary(value: object, depth: int = 0) -> object:
+def summary(value: object, depth: int = 0) -> object:
     """Stands for an input by its single values. A conversation counts by its last message."""
     if isinstance(value, _SCALARS):
         return ascii(value)
@@ -59,11 +59,11 @@ def _summary(value: object, depth: int = 0) -> object:
     if isinstance(value, list) and all(isinstance(each, _SCALARS) for each in value):
         return sorted(map(ascii, value))
     if isinstance(value, list | tuple):
-        return _summary(value[-1], depth + 1) if value else None
+        return summary(value[-1], depth + 1) if value else None
     if "content" in parts:
-        return _summary(parts["content"], depth + 1)
+        return summary(parts["content"], depth + 1)
     named = itertools.islice((each for each in parts.items() if isinstance(each[0], str)), _SUMMARY_PARTS)
-    return {ascii(name): _summary(item, depth + 1) for name, item in named}
+    return {ascii(name): summary(item, depth + 1) for name, item in named}
 
 
 def _ending(problem: BaseException | None) -> str:
@@ -81,7 +81,7 @@ class Endings:
     def begin(self, name: str, input: object, context: object, *, is_graph: bool = False) -> None:
         """Starts the current run. The graph around a nested one counts its requests."""
         if (run := current_agent()) is not None and (run is owner() or not is_graph):
-            key = digest([name, _summary(input), subject_of(context), enclosing_origin()])
+            key = digest([name, summary(input), subject_of(context), enclosing_origin()])
             self._starts[run] = _Start(name, f"{_OF_START}{key}:{count(_OF_START + key)}", is_graph)
             run.check_ending = functools.partial(self._end, run)
 
@@ -130,7 +130,7 @@ class Endings:
         """Follows a failed attempt of a graph's node. `problem` is None if another attempt follows."""
         # A bug or refused I/O can pause the run, and the fixed node may fail and be retried.
         if problem is None or (is_own_failure(problem) and not (_failures.bug(problem) or _refusals.behind(problem))):
-            point = f"{_OF_START}node:{digest([node, _summary(input), enclosing_origin()])}"
+            point = f"{_OF_START}node:{digest([node, summary(input), enclosing_origin()])}"
             await self._check(node, point, "retry" if problem is None else "failure", problem)
 
     async def _check(self, name: str, point: str, wanted: str, problem: BaseException | None = None) -> None:

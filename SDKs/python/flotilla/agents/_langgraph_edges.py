@@ -9,14 +9,20 @@ from langgraph.constants import END, START
 from langgraph.pregel import Pregel
 
 from ._langgraph_node_kinds import bound_function, step_name
-from ._outlines import is_of_application
 
 
 def _is_workflow_code(runnable: object) -> bool:
     """A step's result has a record. The nodes and routers of a library follow a model's response, which has one too."""
     if not isinstance(runnable, RunnableCallable):
         return not isinstance(runnable, Pregel)
-    return step_name(runnable) is None and is_of_application(bound_function(runnable).func)
+    module = str(getattr(bound_function(runnable).func, "__module__", ""))
+    return step_name(runnable) is None and not module.startswith(("langgraph.", "langchain."))
+
+
+def _chooses(router: Any) -> bool:
+    """A deploy may map the label that a step has returned to another node."""
+    has_labels = any(label != node for label, node in (router.ends or {}).items())
+    return _is_workflow_code(router.path) or (has_labels and step_name(router.path) is not None)
 
 
 @dataclasses.dataclass
@@ -36,11 +42,9 @@ class Edges:
             return cls({}, [], [])
         plain: dict[str, list[str]] = {node: [] for node in sorted([START, *builder.nodes])}
         for start, end in sorted(builder._all_edges):
-            plain[start] += [] if end == END else [end]
+            plain[start].append(end)
         unrecorded = sorted(node for node, each in builder.nodes.items() if _is_workflow_code(each.runnable))
-        routed = {
-            node for node, own in builder.branches.items() if any(_is_workflow_code(each.path) for each in own.values())
-        }
+        routed = {node for node, own in builder.branches.items() if any(map(_chooses, own.values()))}
         return cls(plain, sorted(routed.union(node for node in unrecorded if builder.nodes[node].ends)), unrecorded)
 
     def is_choice(self, node: str, successors: Collection[str]) -> bool:

@@ -213,7 +213,7 @@ async def _enter_checked(self: AsyncPregelLoop) -> AsyncPregelLoop:
     if in_workflow():
         await record_seed()
         await _langgraph_versions.note_graph()
-        _langgraph_routes.note_graph(self.config)
+        _langgraph_routes.note_graph(self)
         if self.checkpointer and not self.is_nested:
             await _enter_thread(self.checkpointer, self.checkpoint_config, self.input)
         # A workflow closes an abandoned stream only at its end, which is too late to save the thread.

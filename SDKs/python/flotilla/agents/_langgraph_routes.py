@@ -12,14 +12,16 @@ from typing import Any
 
 from langgraph.constants import END
 from langgraph.pregel._loop import AsyncPregelLoop
-from langgraph.types import Send
+from langgraph.types import Command, Send
 
 from .._execution import in_workflow, required
 from ._agent_runs import AgentRun, current_agent
 from ._decisions import decisions
+from ._endings import summary
 from ._langgraph_edges import Edges
 from ._langgraph_interrupts import thread_of
 from ._langgraph_renames import NODE
+from ._langgraph_repeats import failed_tasks, running_graphs
 from ._langgraph_versions import edges_of_running_graph
 from ._replay import count, digest, is_undone, local, retried_failures
 
@@ -27,18 +29,9 @@ from ._replay import count, digest, is_undone, local, retried_failures
 @dataclasses.dataclass
 class _Route:
     node: str
-    key: str
+    #: In how many earlier supersteps that node has run.
+    visit: int
     successors: collections.Counter[str]
-
-
-def _successors(task: Any) -> Iterator[str]:
-    for channel, value in task.writes:
-        if isinstance(value, Send):
-            yield value.node
-        elif channel.startswith(NODE):
-            yield channel.removeprefix(NODE)
-        elif channel.startswith("join:"):
-            yield channel.rpartition(":")[2]
 
 
 def _doubt(route: _Route, lost: str, new: str) -> None:
@@ -52,52 +45,80 @@ def _doubt(route: _Route, lost: str, new: str) -> None:
 class _Routes:
     """Those of one run of a graph."""
 
-    def __init__(self, thread: str, own: Edges, formers: Collection[Edges]) -> None:
+    def __init__(self, name: str, input: str, own: Edges, formers: Collection[Edges]) -> None:
         self._own, self._formers = own, formers
-        # Graphs have no IDs, and a deploy may add another one before this.
-        self._runs = {node: [thread, node, count(f"routes:{digest([thread, node])}")] for node in own.plain}
+        self._by_input = digest([name, input, count(f"routes:{name}:{input}")])
+        self._by_position = digest([name, count(f"routes:{name}")])
+        self._id: str | None = None
+        self._channels = {f"{NODE}{node}": node for node in own.plain}
         self._visits = collections.Counter[str]()
         self._unchecked = collections.deque[_Route]()
 
     def note(self, tasks: Collection[Any]) -> None:
         """Follows a superstep."""
         taken = collections.defaultdict[str, collections.Counter[str]](collections.Counter)
-        for task in (each for each in tasks if each.name in self._runs):
-            taken[task.name].update([*_successors(task)] or [END])
+        for task in (each for each in tasks if each.name in self._own.plain and each.id not in failed_tasks()):
+            taken[task.name].update([*self._successors(task)] or [END])
         for node, successors in sorted(taken.items()):
-            self._unchecked.append(_Route(node, digest([self._runs[node], self._visits[node]]), successors))
+            self._unchecked.append(_Route(node, self._visits[node], successors))
             self._visits[node] += 1
+
+    def _successors(self, task: Any) -> Iterator[str]:
+        yield from (each for each in self._own.plain[task.name] if each != END)
+        for channel, value in task.writes:
+            if isinstance(value, Send):
+                yield value.node
+            elif (node := self._channels.get(channel)) and node not in self._own.plain[task.name]:
+                yield node
 
     async def check(self) -> None:
         while self._unchecked:
             route = self._unchecked.popleft()
+            is_rewired = await self._check_edges(route)
             has_chosen = any(route.node in each.choosers for each in self._formers)
-            if has_chosen or self._own.is_choice(route.node, route.successors):
+            if is_rewired or has_chosen or self._own.is_choice(route.node, route.successors):
                 await self._check_choice(route)
-            await self._check_edges(route)
+
+    async def _key_of(self, route: _Route) -> str:
+        """A deploy may change a graph's input or the number of graphs before it, and a set may change their order."""
+        if self._id is None:
+            used = local("IDs of routes", set[str])
+            own = self._by_input if self._by_position in used else self._by_position
+            used.add(id := await decisions().fixed(f"routes of input:{self._by_input}", own, 0))
+            self._id = id
+        return digest([self._id, route.node, route.visit])
 
     async def _check_choice(self, route: _Route) -> None:
+        key = await self._key_of(route)
         own = [route.successors, required("a graph").time(), len(retried_failures())]
         for use in itertools.count():
-            recorded, time, retries = await decisions().fixed(f"route:{route.key}", own, use)
+            recorded, time, retries = await decisions().fixed(f"route:{key}", own, use)
             if recorded == route.successors or not is_undone(time, retries):
                 break
         recorded = collections.Counter(recorded)
-        # A node that the graph lacks may just have another name, and a deploy may insert a node before another.
-        added = [each for each in route.successors if not any(each in former.plain for former in self._formers)]
-        delayed = self._own.reached_from(added) - route.successors.keys() if self._formers else set()
-        lost = ({*self._own.plain, END} - delayed).intersection(recorded - route.successors)
-        if lost and (new := route.successors - recorded):
+        new = route.successors - recorded
+        if new and (lost := self._replaced({*(recorded - route.successors)}, {*new})):
             _doubt(route, min(lost), min(new))
 
-    async def _check_edges(self, route: _Route) -> None:
-        """A plain edge has no record, but the former versions of the graph show that it was followed."""
-        for former in (each.plain.get(route.node, ()) for each in self._formers):
-            # A deploy may insert or reorder nodes.
-            lost = (self._own.plain.keys() & former).difference(self._own.reached_from(route.successors), self._visits)
-            new, key = route.successors.keys() - former, f"lost edge:{route.key}"
-            if lost and new and await decisions().fixed(key, required("a graph").is_replaying, 0):
-                _doubt(route, min(lost), min(new))
+    async def _check_edges(self, route: _Route) -> bool:
+        """A plain edge has no record, but the graph's former versions have it. Returns whether one is rewired."""
+        for former in (set(each.plain.get(route.node, ())) for each in self._formers):
+            new = route.successors.keys() - former
+            # A deploy may reorder nodes, and append some.
+            lost = former.difference(self._own.reached_from(route.successors), self._visits, [END])
+            if new and (lost := self._replaced(lost, new)):
+                key = await self._key_of(route)
+                if await decisions().fixed(f"lost edge:{key}", required("a graph").is_replaying, 0):
+                    _doubt(route, min(lost), min(new))
+                return True
+        return False
+
+    def _replaced(self, lost: set[str], new: set[str]) -> set[str]:
+        """Returns the `lost` successors that no inserted, renamed or removed node explains."""
+        added = {node for node in new - {END} if any(node not in each.plain for each in self._formers)}
+        lost = lost - (self._own.reached_from(added) - new)
+        gone = lost.difference(self._own.plain, [END])
+        return lost - gone if added or any(new <= each.reached_from(gone) for each in self._formers) else lost
 
 
 def _by_run() -> weakref.WeakKeyDictionary[AgentRun, _Routes]:
@@ -108,10 +129,15 @@ def _of(run: AgentRun | None) -> _Routes | None:
     return _by_run().get(run) if run is not None and in_workflow() else None
 
 
-def note_graph(config: Any) -> None:
+def note_graph(loop: AsyncPregelLoop) -> None:
     """Precedes each run of a graph."""
     if (run := current_agent()) is not None and (versions := edges_of_running_graph()):
-        _by_run()[run] = _Routes(thread_of(config), versions[0], versions[1:])
+        # A resumption has no input of its own, and the ID of its thread may be random.
+        inputs, thread = local("inputs of threads", dict[object, str]), (thread_of(loop.config), loop.checkpoint_ns)
+        if loop.input is not None and not isinstance(loop.input, Command):
+            inputs[thread] = digest(summary(loop.input))
+        name = running_graphs.get()[-1].get_name()
+        _by_run()[run] = _Routes(name, inputs.get(thread, ""), versions[0], versions[1:])
 
 
 async def check_routes(run: AgentRun | None) -> None:
