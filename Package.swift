@@ -263,11 +263,11 @@ for target in package.targets where target.isTest {
 
 // All tests link into one bundle, so only leaving some out of the package saves their build.
 if let only = Context.environment["FLOTILLA_ONLY_TESTS"], !only.isEmpty {
-    // Set by `make test ONLY=Jobs,Proxy`: those test targets, with their simulations.
+    // Set by `make test ONLY=Jobs,Proxy` and by `make test-dist`: those test targets, with their simulations.
     let kept = only.split(separator: ",").map { $0 + "Tests" } + ["RuntimeTestSupport"]
     package.targets.removeAll { $0.isTest && !kept.contains($0.name) }
 } else if Context.environment["FLOTILLA_ALL_TESTS"] != "1" {
-    // Simulated fleets and node processes are too slow without optimization. `make test-dist` runs them.
+    // Simulated fleets and node processes are too slow without optimization. `make test-dist` and `make long` run them.
     let slow = ["Scenario", "Simulation", "Example", "Benchmark", "Integration", "Host"].map { $0 + "Tests" }
     package.targets.removeAll { slow.contains($0.name) }
     let mixed = ["Actors", "Workflows", "Features", "Jobs", "Tasks", "Services", "Node"].map { $0 + "Tests" }

@@ -11,8 +11,9 @@ import pytest
 
 from model_server import ModelServer
 
-# The SDK's tests have the driver for Chromium.
+# The SDK's tests have the driver for Chromium, and the selection of cases.
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
+from sampling import pytest_collection_modifyitems  # noqa: F401
 
 os.environ.update(OPENAI_AGENTS_DISABLE_TRACING="1", OTEL_SDK_DISABLED="true", PYDANTIC_AI_NO_BANNER="1")
 os.environ.update({f"{prefix}_TRACING{end}": "false" for prefix in ("LANGSMITH", "LANGCHAIN") for end in ("", "_V2")})

@@ -121,12 +121,13 @@ struct OptionParserTests {
                 .flag("a", words.joined(separator: " ")).under("Late"), .flag("b", "first"),
                 .value("c", String(repeating: "X", count: 30), "below").under("Late"),
             ])
-        #expect(
-            command.help.split(separator: "\n").dropFirst(2).map(String.init) == [
-                "Options:", "  --b     first", "  --help  show this text", "Late:",
-                "  --a     " + words.prefix(18).joined(separator: " "), "          word word",
-                "  --c " + String(repeating: "X", count: 30), "          below",
-            ])
+        let expected: [String] = [
+            "Options:", "  --b     first", "  --help  show this text", "Late:",
+            "  --a     \(words.prefix(18).joined(separator: " "))", "          word word",
+            "  --c \(String(repeating: "X", count: 30))", "          below",
+        ]
+        let lines: [String] = command.help.split(separator: "\n").dropFirst(2).map { String($0) }
+        #expect(lines == expected)
     }
 
     @Test("the help text has the usage and a line for each option")

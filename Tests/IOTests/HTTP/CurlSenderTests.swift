@@ -211,7 +211,8 @@ extension CurlSender {
             }
         }
         let whole = ["POST /307 secret x", "POST /303 secret x", "GET /next secret ", "GET /end - "]
-        #expect(seen.values.prefix(8) == (whole[..<1] + whole[..<3] + whole[...])[...])
+        let expected = [1, 3, 4].flatMap { whole.prefix($0) }
+        #expect(seen.values.starts(with: expected))
     }
 
     @Test("other 3xx responses are not followed, although they have a location", arguments: [300, 304, 305, 399])

@@ -1,0 +1,1 @@
+from sampling import pytest_collection_modifyitems  # noqa: F401
