@@ -2,9 +2,13 @@
 
 import collections
 import os
+import re
 import zlib
 
 import pytest
+
+#: The manual's code and the suites of other projects always run in full.
+WHOLE = re.compile("conformance|example|guide|manual")
 
 
 @pytest.hookimpl(trylast=True)
@@ -13,7 +17,7 @@ def pytest_collection_modifyitems(config, items):
         return
     cases = collections.defaultdict(list)
     for item in items:
-        cases[item.nodeid.partition("[")[0]].append(item)
+        cases[item if WHOLE.search(item.nodeid) else item.nodeid.partition("[")[0]].append(item)
     # Every third case would often have the same framework. A checksum spreads them, and is the same in each run.
     ordered = (sorted(own, key=lambda item: zlib.crc32(item.nodeid.encode())) for own in cases.values())
     kept = {item for own in ordered for item in own[::3]}
