@@ -26,6 +26,3 @@ swift_build() {
     allocator=/usr/lib/$(uname --machine)-linux-gnu/libjemalloc.so.2
     if [[ -e $allocator ]]; then LD_PRELOAD=$allocator swift build "$@"; else swift build "$@"; fi
 }
-
-# Gives this shell and its children only the CPU time that others leave, if the kernel allows that. SwiftPM would undo `nice`.
-yield_cpu() { chrt --idle --pid 0 "$BASHPID" 2>/dev/null || true; }

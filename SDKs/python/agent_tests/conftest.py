@@ -1,5 +1,6 @@
 """Points every client at the mock model, and turns telemetry off before a framework is imported."""
 
+import gc
 import os
 import re
 import sys
@@ -22,6 +23,11 @@ os.environ.update(PYDANTIC_AI_REQUIRE_CONFORMANCE_EXTRAS="1")
 # Each HTTP client would parse the system's bundle of certificates. A folder is read on demand, and the mock needs none.
 os.environ.pop("SSL_CERT_FILE", None)
 os.environ.update(SSL_CERT_DIR=str(Path(__file__).parent))
+
+
+def pytest_collection_finish():
+    """Each full collection would visit all objects of the frameworks' modules."""
+    gc.freeze()
 
 
 @pytest.fixture(scope="session")
