@@ -48,7 +48,7 @@ check: test
 dist: setup ## the command, Debian package, wheel, Go modules and jar with checksums, into .build/dist
 	@scripts/dist
 
-test-dist: setup ## all other tests, against the result of 'make dist'; ONLY="python go" for some steps
+test-dist: setup ## test the result of 'make dist'; ONLY="python go" for some steps
 	@scripts/test-dist $(ONLY)
 
 long: setup ## what is too long for CI, such as all seeds, against the result of 'make dist'; ONLY=seeds for one step

@@ -95,6 +95,11 @@ def in_subgraph(ledger, target):
     return StateGraph(Order).add_node("inner", by_router(ledger, target).compile()).add_edge(START, "inner")
 
 
+def by_handoff(ledger, target):
+    inner = StateGraph(Order).add_node("leave", lambda state: Command(goto=target, graph=Command.PARENT))
+    return shop(ledger, inner.add_edge(START, "leave").compile())
+
+
 def deployment(before, after, amounts=(80,)):
     async def body(settings, wait):
         graph = settings["builder"].compile()
@@ -109,11 +114,12 @@ def deployment(before, after, amounts=(80,)):
     ("before", "after"),
     [
         *((each, each) for each in (by_router, by_runnable, by_command, by_send, by_edge, in_subgraph)),
-        *((each, each) for each in (by_label, by_installed_router)),
+        *((each, each) for each in (by_label, by_installed_router, by_handoff)),
         (by_router, without_the_other_node),
         (by_edge, by_router),
         (by_router, by_edge),
         (by_router, by_command),
+        (by_command, by_edge),
     ],
 )
 async def test_a_run_pauses_before_it_takes_another_route(ledger, before, after):
@@ -210,6 +216,34 @@ async def test_graphs_keep_their_routes_if_their_inputs_come_in_another_order(le
     async with in_turn(runs, runs[::-1]) as run:
         assert await run.result(timeout=30) == [["refund"], ["reject"]]
     assert len(ledger) == 2
+
+
+async def test_graphs_keep_their_routes_if_their_contexts_come_in_another_order(ledger):
+    def router(state, runtime):
+        return "refund" if runtime.context["customer_id"] == "ann" else "reject"
+
+    async def body(settings, wait):
+        graph = shop(ledger).add_conditional_edges("review", router).compile()
+        results = [await graph.ainvoke({"amount": 80}, context={"customer_id": each}) for each in settings["customers"]]
+        await wait()
+        return sorted(each["done"] for each in results)
+
+    async with deployed({"customers": ["ann", "bob"]}, {"customers": ["bob", "ann"]}, body) as run:
+        assert await run.result(timeout=30) == [["refund"], ["reject"]]
+
+
+async def test_a_run_pauses_before_a_subgraph_takes_another_route_after_a_breakpoint(ledger):
+    async def body(settings, wait):
+        inner = by_router(ledger, settings["target"]).compile(interrupt_after=["review"])
+        graph = StateGraph(Order).add_node("inner", inner).add_edge(START, "inner").compile(checkpointer())
+        for input in {"amount": 80}, None:
+            await graph.ainvoke(input, {"configurable": {"thread_id": "1"}})
+        await wait()
+        return []
+
+    async with deployed({"target": "refund"}, {"target": "reject"}, body) as run:
+        assert "continued with 'refund'" in await reason_for_pause(run)
+    assert ledger == [("refund", 80)]
 
 
 async def test_a_new_graph_does_not_take_the_route_of_a_past_one_after_a_deploy_has_removed_another(ledger):

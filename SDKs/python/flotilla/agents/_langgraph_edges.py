@@ -6,7 +6,6 @@ from typing import Any
 
 from langgraph._internal._runnable import RunnableCallable
 from langgraph.constants import END, START
-from langgraph.pregel import Pregel
 
 from ._langgraph_node_kinds import bound_function, step_name
 
@@ -14,7 +13,7 @@ from ._langgraph_node_kinds import bound_function, step_name
 def _is_workflow_code(runnable: object) -> bool:
     """A step's result has a record. The nodes and routers of a library follow a model's response, which has one too."""
     if not isinstance(runnable, RunnableCallable):
-        return not isinstance(runnable, Pregel)
+        return True
     module = str(getattr(bound_function(runnable).func, "__module__", ""))
     return step_name(runnable) is None and not module.startswith(("langgraph.", "langchain."))
 
@@ -43,7 +42,12 @@ class Edges:
         plain: dict[str, list[str]] = {node: [] for node in sorted([START, *builder.nodes])}
         for start, end in sorted(builder._all_edges):
             plain[start].append(end)
-        unrecorded = sorted(node for node, each in builder.nodes.items() if _is_workflow_code(each.runnable))
+        # A library's node can pass on the command of an inline tool.
+        unrecorded = sorted(
+            node
+            for node, each in builder.nodes.items()
+            if _is_workflow_code(each.runnable) or not (step_name(each.runnable) or builder.branches.get(node))
+        )
         routed = {node for node, own in builder.branches.items() if any(map(_chooses, own.values()))}
         return cls(plain, sorted(routed.union(node for node in unrecorded if builder.nodes[node].ends)), unrecorded)
 
@@ -52,6 +56,11 @@ class Edges:
         return node in self.choosers or (
             node in self.unrecorded and not {*self.plain[node], END}.issuperset(successors)
         )
+
+    def may_have_chosen(self, node: str, later: "Edges") -> bool:
+        """Whether this version may have recorded a route that a later one has fixed."""
+        is_rewired = not {*self.plain.get(node, ()), END}.issuperset(later.plain[node])
+        return node in self.choosers or (node in self.unrecorded and is_rewired)
 
     def reached_from(self, nodes: Iterable[str]) -> set[str]:
         """Returns those nodes, and all that must follow them."""

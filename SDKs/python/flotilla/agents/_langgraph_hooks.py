@@ -339,6 +339,10 @@ def _as_streamed_agent_run(method: Any) -> Any:
                         part = await anext(inner)
                     except StopAsyncIteration:
                         break
+                    except GraphInterrupt:
+                        # A subgraph stops at a breakpoint.
+                        await _langgraph_routes.check_routes(run)
+                        raise
                     finally:
                         outer_nodes.set(before)
                         running_graphs.set(graphs)

@@ -21,9 +21,10 @@ from ._endings import summary
 from ._langgraph_edges import Edges
 from ._langgraph_interrupts import thread_of
 from ._langgraph_renames import NODE
-from ._langgraph_repeats import failed_tasks, running_graphs
+from ._langgraph_repeats import RUNTIME, failed_tasks, running_graphs
 from ._langgraph_versions import edges_of_running_graph
 from ._replay import count, digest, is_undone, local, retried_failures
+from ._subjects import subject_of
 
 
 @dataclasses.dataclass
@@ -37,8 +38,8 @@ class _Route:
 def _doubt(route: _Route, lost: str, new: str) -> None:
     required("a graph").doubt(
         f"after node '{route.node}', a graph has continued with '{lost}', and now would with '{new}', so the work of "
-        "both would be done; roll back, keep the former route for open runs with flotilla.patched, or make a router "
-        "that reads the clock or draws at random a step"
+        "both would be done; roll back, or keep the former route for open runs with flotilla.patched; without a "
+        "deploy, a router has read the clock or a random value, or a loop over a set has changed the graphs' order"
     )
 
 
@@ -75,7 +76,7 @@ class _Routes:
         while self._unchecked:
             route = self._unchecked.popleft()
             is_rewired = await self._check_edges(route)
-            has_chosen = any(route.node in each.choosers for each in self._formers)
+            has_chosen = any(each.may_have_chosen(route.node, self._own) for each in self._formers)
             if is_rewired or has_chosen or self._own.is_choice(route.node, route.successors):
                 await self._check_choice(route)
 
@@ -93,7 +94,7 @@ class _Routes:
         own = [route.successors, required("a graph").time(), len(retried_failures())]
         for use in itertools.count():
             recorded, time, retries = await decisions().fixed(f"route:{key}", own, use)
-            if recorded == route.successors or not is_undone(time, retries):
+            if not is_undone(time, retries):
                 break
         recorded = collections.Counter(recorded)
         new = route.successors - recorded
@@ -103,10 +104,11 @@ class _Routes:
     async def _check_edges(self, route: _Route) -> bool:
         """A plain edge has no record, but the graph's former versions have it. Returns whether one is rewired."""
         for former in (set(each.plain.get(route.node, ())) for each in self._formers):
-            new = route.successors.keys() - former
+            if not (new := route.successors.keys() - former):
+                continue
             # A deploy may reorder nodes, and append some.
             lost = former.difference(self._own.reached_from(route.successors), self._visits, [END])
-            if new and (lost := self._replaced(lost, new)):
+            if lost := self._replaced(lost, new):
                 key = await self._key_of(route)
                 if await decisions().fixed(f"lost edge:{key}", required("a graph").is_replaying, 0):
                     _doubt(route, min(lost), min(new))
@@ -135,7 +137,8 @@ def note_graph(loop: AsyncPregelLoop) -> None:
         # A resumption has no input of its own, and the ID of its thread may be random.
         inputs, thread = local("inputs of threads", dict[object, str]), (thread_of(loop.config), loop.checkpoint_ns)
         if loop.input is not None and not isinstance(loop.input, Command):
-            inputs[thread] = digest(summary(loop.input))
+            context = getattr(loop.config.get("configurable", {}).get(RUNTIME), "context", None)
+            inputs[thread] = digest([summary(loop.input), subject_of(context)])
         name = running_graphs.get()[-1].get_name()
         _by_run()[run] = _Routes(name, inputs.get(thread, ""), versions[0], versions[1:])
 
