@@ -42,6 +42,8 @@ class Edges:
         plain: dict[str, list[str]] = {node: [] for node in sorted([START, *builder.nodes])}
         for start, end in sorted(builder._all_edges):
             plain[start].append(end)
+        for node, each in builder.nodes.items():
+            plain[node] += [] if plain[node] or each.ends or builder.branches.get(node) else [END]
         # A library's node can pass on the command of an inline tool.
         unrecorded = sorted(
             node
