@@ -7,11 +7,13 @@ import uuid
 from typing import Annotated, Literal, TypedDict
 
 import pytest
+from langchain.agents import create_agent, middleware
 from langchain_core.runnables import RunnableLambda
 from langgraph.graph import END, START, StateGraph
 from langgraph.types import Command, Send, interrupt
 
 import flotilla
+import test_langgraph as graphs
 from flotilla.langgraph import checkpointer
 from shops import deployed, reason_for_pause
 from test_step_nodes import nothing
@@ -194,6 +196,20 @@ async def test_the_names_of_nodes_may_be_members_of_an_enum(ledger, target):
             assert await run.result(timeout=30) == [[]]
         else:
             assert "continued with 'refund'" in await reason_for_pause(run)
+
+
+@pytest.mark.parametrize("is_added", [True, False])
+async def test_a_deploy_may_add_or_remove_middleware_that_can_jump(is_added):
+    guard = middleware.before_model(can_jump_to=["end"], name="guard")(lambda state, runtime: None)
+
+    async def body(settings, wait):
+        result = await create_agent(graphs.chat(), [], middleware=settings["middleware"]).ainvoke({"messages": ""})
+        await wait()
+        return [len(result["messages"])]
+
+    versions = [{"middleware": []}, {"middleware": [guard]}]
+    async with deployed(*versions[:: 1 if is_added else -1], body) as run:
+        assert await run.result(timeout=30) == [2]
 
 
 def in_turn(before, after):

@@ -10,12 +10,19 @@ from langgraph.constants import END, START
 from ._langgraph_node_kinds import bound_function, step_name
 
 
+def _module_of(runnable: object) -> str:
+    function = bound_function(runnable).func if isinstance(runnable, RunnableCallable) else None
+    return str(getattr(function, "__module__", ""))
+
+
+def _is_agent(builder: Any) -> bool:
+    """The routes of `create_agent` change with its middleware. The records of its calls and its ending cover them."""
+    return "model" in builder.nodes and _module_of(builder.nodes["model"].runnable).startswith("langchain.agents.")
+
+
 def _is_workflow_code(runnable: object) -> bool:
     """A step's result has a record. The nodes and routers of a library follow a model's response, which has one too."""
-    if not isinstance(runnable, RunnableCallable):
-        return True
-    module = str(getattr(bound_function(runnable).func, "__module__", ""))
-    return step_name(runnable) is None and not module.startswith(("langgraph.", "langchain."))
+    return step_name(runnable) is None and not _module_of(runnable).startswith(("langgraph.", "langchain."))
 
 
 def _chooses(router: Any) -> bool:
@@ -37,7 +44,7 @@ class Edges:
 
     @classmethod
     def of(cls, graph: Any) -> "Edges":
-        if (builder := getattr(graph, "builder", None)) is None:
+        if (builder := getattr(graph, "builder", None)) is None or _is_agent(builder):
             return cls({}, [], [])
         plain: dict[str, list[str]] = {node: [] for node in sorted([START, *builder.nodes])}
         for start, end in sorted(builder._all_edges):
