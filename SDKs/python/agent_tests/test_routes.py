@@ -130,6 +130,34 @@ async def test_a_run_pauses_before_it_takes_another_route(ledger, before, after)
     assert ledger == [("refund", 80)]
 
 
+@pytest.mark.parametrize("target", ["refund", "reject"])
+@pytest.mark.parametrize("renamed", ["node", "graph"])
+async def test_a_route_is_compared_although_a_deploy_renames_its_node_or_its_graph(ledger, renamed, target):
+    async def body(settings, wait):
+        builder = shop(ledger).add_node(settings["node"], nothing).add_edge("review", settings["node"])
+        graph = builder.add_conditional_edges(settings["node"], lambda state: settings["target"])
+        result = await graph.compile(name=settings["graph"]).ainvoke({"amount": 80})
+        await wait()
+        return result["done"]
+
+    before = {"node": "decide", "graph": "claims", "target": "refund"}
+    async with deployed(before, {renamed: "other", "target": target}, body) as run:
+        if target == "refund":
+            assert await run.result(timeout=30) == ["refund"]
+        else:
+            assert "continued with 'refund'" in await reason_for_pause(run)
+    assert ledger == [("refund", 80)]
+
+
+async def test_an_added_node_does_not_excuse_a_route_through_an_existing_one(ledger):
+    def build(target):
+        return by_router(ledger, target).add_edge("refund", "reject")
+
+    async with deployment(build("reject"), build("log").add_node("log", nothing).add_edge("log", "refund")) as run:
+        assert "continued with 'reject'" in await reason_for_pause(run)
+    assert ledger == [("reject", 80)]
+
+
 async def test_a_run_pauses_before_it_takes_another_entry(ledger):
     async with deployment(by_entry(ledger, "refund"), by_entry(ledger, "reject")) as run:
         assert "after node '__start__'" in await reason_for_pause(run)

@@ -35,6 +35,7 @@ def _chooses(router: Any) -> bool:
 class Edges:
     """Those of one version of a graph."""
 
+    graph: str
     #: The unconditional successors of each node.
     plain: dict[str, list[str]]
     #: The nodes with a router or with declared destinations, if workflow code chooses among those.
@@ -45,7 +46,7 @@ class Edges:
     @classmethod
     def of(cls, graph: Any) -> "Edges":
         if (builder := getattr(graph, "builder", None)) is None or _is_agent(builder):
-            return cls({}, [], [])
+            return cls("", {}, [], [])
         plain: dict[str, list[str]] = {node: [] for node in sorted([START, *builder.nodes])}
         for start, end in sorted(builder._all_edges):
             plain[start].append(end)
@@ -58,7 +59,8 @@ class Edges:
             if _is_workflow_code(each.runnable) or not (step_name(each.runnable) or builder.branches.get(node))
         )
         routed = {node for node, own in builder.branches.items() if any(map(_chooses, own.values()))}
-        return cls(plain, sorted(routed.union(node for node in unrecorded if builder.nodes[node].ends)), unrecorded)
+        choosers = sorted(routed.union(node for node in unrecorded if builder.nodes[node].ends))
+        return cls(graph.get_name(), plain, choosers, unrecorded)
 
     def is_choice(self, node: str, successors: Collection[str]) -> bool:
         """Whether workflow code has chosen them. A node need not declare the destinations of its commands."""
@@ -71,10 +73,15 @@ class Edges:
         is_rewired = not {*self.plain.get(node, ()), END}.issuperset(later.plain[node])
         return node in self.choosers or (node in self.unrecorded and is_rewired)
 
-    def reached_from(self, nodes: Iterable[str]) -> set[str]:
-        """Returns those nodes, and all that must follow them."""
+    def renamed_choosers(self, later: "Edges") -> dict[str, str]:
+        """Returns the name in this version by that in a later one, if a deploy has replaced a single one."""
+        old, new = set(self.choosers).difference(later.plain), set(later.choosers).difference(self.plain)
+        return {new.pop(): old.pop()} if len(old) == len(new) == 1 else {}
+
+    def reached_from(self, nodes: Iterable[str], stops: Collection[str] = ()) -> set[str]:
+        """Returns those nodes, and all that must follow them, up to any of the `stops`."""
         found = set(pending := [*nodes])
         for node in pending:
-            pending += (new := set(self.plain.get(node, ())) - found)
+            pending += (new := set(() if node in stops else self.plain.get(node, ())) - found)
             found |= new
         return found

@@ -7,7 +7,7 @@ import collections
 import dataclasses
 import itertools
 import weakref
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 from langgraph.constants import END
@@ -21,7 +21,7 @@ from ._endings import summary
 from ._langgraph_edges import Edges
 from ._langgraph_interrupts import thread_of
 from ._langgraph_renames import NODE
-from ._langgraph_repeats import RUNTIME, failed_tasks, running_graphs
+from ._langgraph_repeats import RUNTIME, failed_tasks
 from ._langgraph_versions import edges_of_running_graph
 from ._replay import count, digest, is_undone, local, retried_failures
 from ._subjects import subject_of
@@ -46,8 +46,11 @@ def _doubt(route: _Route, lost: str, new: str) -> None:
 class _Routes:
     """Those of one run of a graph."""
 
-    def __init__(self, name: str, input: str, own: Edges, formers: Collection[Edges]) -> None:
+    def __init__(self, input: str, own: Edges, formers: Sequence[Edges]) -> None:
         self._own, self._formers = own, formers
+        # The records keep the names of the first version.
+        first = formers[0] if formers else own
+        name, self._names = first.graph, first.renamed_choosers(own)
         self._by_input = digest([name, input, count(f"routes:{name}:{input}")])
         self._by_position = digest([name, count(f"routes:{name}")])
         self._id: str | None = None
@@ -87,7 +90,7 @@ class _Routes:
             own = self._by_input if self._by_position in used else self._by_position
             used.add(id := await decisions().fixed(f"routes of input:{self._by_input}", own, 0))
             self._id = id
-        return digest([self._id, route.node, route.visit])
+        return digest([self._id, self._names.get(route.node, route.node), route.visit])
 
     async def _check_choice(self, route: _Route) -> None:
         key = await self._key_of(route)
@@ -117,8 +120,9 @@ class _Routes:
 
     def _replaced(self, lost: set[str], new: set[str]) -> set[str]:
         """Returns the `lost` successors that no inserted, renamed or removed node explains."""
-        added = {node for node in new - {END} if any(node not in each.plain for each in self._formers)}
-        lost = lost - (self._own.reached_from(added) - new)
+        known = set(self._own.plain).intersection(*(each.plain for each in self._formers))
+        added = new - known - {END}
+        lost = lost - (self._own.reached_from(added, stops=known) - new)
         gone = lost.difference(self._own.plain, [END])
         return lost - gone if added or any(new <= each.reached_from(gone) for each in self._formers) else lost
 
@@ -139,8 +143,7 @@ def note_graph(loop: AsyncPregelLoop) -> None:
         if loop.input is not None and not isinstance(loop.input, Command):
             context = getattr(loop.config.get("configurable", {}).get(RUNTIME), "context", None)
             inputs[thread] = digest([summary(loop.input), subject_of(context)])
-        name = running_graphs.get()[-1].get_name()
-        _by_run()[run] = _Routes(name, inputs.get(thread, ""), versions[0], versions[1:])
+        _by_run()[run] = _Routes(inputs.get(thread, ""), versions[0], versions[1:])
 
 
 async def check_routes(run: AgentRun | None) -> None:
