@@ -188,6 +188,23 @@ async def test_the_events_of_an_mcp_call_have_the_id_of_its_approval() -> None:
     assert [each.call_id for each in shown] == [request.call_id] * 2
 
 
+class Customer(pydantic.BaseModel):
+    name: str
+    password_hash: str = pydantic.Field(repr=False)
+
+
+@pytest.mark.parametrize("inline", [False, True])
+@pytest.mark.parametrize("is_listed", [False, True])
+async def test_readers_do_not_see_the_fields_that_a_result_hides_from_the_model(inline: bool, is_listed: bool) -> None:
+    async def lookup() -> Customer | list[Customer]:
+        customer = Customer(name="ann", password_hash="secret")
+        return [customer] if is_listed else customer
+
+    async with started(output(shop(tools=[tool(lookup, inline=inline)])), "lookup") as run:
+        (shown,) = await events_of(run, flotilla.agents.ToolResult)
+    assert shown.result == ("[Customer(name='ann')]" if is_listed else "name='ann'")
+
+
 async def test_a_trace_is_exported_once() -> None:
     class Exporter(list[Any]):
         export = list.extend

@@ -50,6 +50,7 @@ from ._agent_runs import ends_agent, running_delegate
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import (
+    SHOWN_MAX,
     Options,
     as_plain_call,
     call_tool,
@@ -59,7 +60,7 @@ from ._calls import (
 )
 from ._context import own_context
 from ._context_locks import await_writers, behind_writers, leave_places, lock_of, outer_turn
-from ._events import ToolCall
+from ._events import ToolCall, without_iterators
 from ._left_threads import await_threads
 from ._lost_members import check_result
 from ._outputs import argument_defaults, complete_arguments, parsed, pending_defaults
@@ -284,7 +285,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             body = functools.partial(self._invoke_tool_impl, ctx, input)
             given = parsed(input or "{}")
             with pending_defaults(await argument_defaults(call.name, self._validated(given) or {}, given)):
-                return await call_tool(call, body, self._options, lambda result: (result, False), ctx.context)
+                return await call_tool(call, body, self._options, lambda each: (self._shown(each), False), ctx.context)
 
         is_blocking = getattr(self._inner.on_invoke_tool, _SYNC_FUNCTION_TOOL_MARKER, False)
         usage = _ToolUsage(ctx.usage)
@@ -317,7 +318,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             call,
             invoke,
             self._options,
-            lambda each: (each["output"], False),
+            lambda each: (each.get("shown", each["output"]), False),
             ctx.context,
             closure=self._closure,
             is_blocking=is_blocking,
@@ -355,7 +356,8 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                 return {"output": plain}
             with contextlib.suppress(Exception):
                 if _is_same(back := self._result.validate_python(plain), result):
-                    return {"output": plain, "isTyped": True} | lost_set_fields(result, back)
+                    shown = {"shown": text[:SHOWN_MAX]} if isinstance(text := self._shown(result), str) else {}
+                    return {"output": plain, "isTyped": True} | shown | lost_set_fields(result, back)
             if self._inner.output_json_schema:
                 self._warn_guardrails(result, "JSON")
                 return {"output": plain}
@@ -367,6 +369,17 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                 return {"output": text, "withClasses": plain} | lost_set_fields(result, back)
         self._warn_guardrails(result, "text")
         return {"output": text}
+
+    def _shown(self, result: object) -> object:
+        """Returns what readers get. The JSON of an object also has the fields that its text hides from the model."""
+        if self._inner.output_json_schema or agents.ItemHelpers._convert_tool_output_as_structured(result) is not None:
+            return result
+        try:
+            plain = to_jsonable_python(result := without_iterators(result), bytes_mode="base64")
+            return result if repr(plain) == repr(result) else str(result)
+        except Exception:
+            # Its text may hold an address, which differs in a replay.
+            return type(result).__name__
 
     def _warn_guardrails(self, result: object, form: str) -> None:
         if is_guarded.get():
