@@ -205,6 +205,16 @@ async def test_readers_do_not_see_the_fields_that_a_result_hides_from_the_model(
     assert shown.result == ("[Customer(name='ann')]" if is_listed else "name='ann'")
 
 
+@pytest.mark.parametrize("inline", [False, True])
+async def test_readers_see_only_the_parts_of_a_structured_result_that_the_model_gets(inline: bool) -> None:
+    async def lookup() -> dict:
+        return {"type": "text", "text": "found", "internal": "secret"}
+
+    async with started(output(shop(tools=[tool(lookup, inline=inline)])), "lookup") as run:
+        (shown,) = await events_of(run, flotilla.agents.ToolResult)
+    assert shown.result == '[{"type":"input_text","text":"found"}]'
+
+
 async def test_a_trace_is_exported_once() -> None:
     class Exporter(list[Any]):
         export = list.extend

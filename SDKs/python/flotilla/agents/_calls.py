@@ -72,7 +72,7 @@ Body = Callable[[], Awaitable[Any]]
 #: Returns what readers see of a tool's result and whether it is an error, or None if the call has not ended.
 Show = Callable[[Any], tuple[object, bool] | None]
 
-SHOWN_MAX = 2_000
+_SHOWN_MAX = 2_000
 #: Those of the delegates in a tool's step, which their framework may turn into text.
 _refusals: ContextVar[list[FlotillaError]] = ContextVar("flotilla.refusals")
 #: Whether a guardrail will check the running tool's result, which it sees only after the step.
@@ -381,8 +381,8 @@ async def call_tool(
     )
     if not (shows_data := options.stream and not is_guarded.get() and not is_muted.get()):
         call = dataclasses.replace(call, arguments=None)
-    elif len(arguments := _text(call.arguments)) > SHOWN_MAX:
-        call = dataclasses.replace(call, arguments=arguments[:SHOWN_MAX])
+    elif len(arguments := _text(call.arguments)) > _SHOWN_MAX:
+        call = dataclasses.replace(call, arguments=arguments[:_SHOWN_MAX])
     else:
         call = dataclasses.replace(call, arguments=recordable(call.arguments))
 
@@ -403,7 +403,7 @@ async def call_tool(
                 leave_places()
             result = await body()
         if show and (shown := show(result)):
-            text = _text(shown[0])[:SHOWN_MAX] if shows_data else ""
+            text = _text(shown[0])[:_SHOWN_MAX] if shows_data else ""
             # The tool has had its effect, so an interruption of its step must not drop the result.
             with contextlib.nullcontext() if options.inline else contextlib.suppress(asyncio.CancelledError):
                 await events.emit(ToolResult(call.call_id, call.name, text, shown[1]))

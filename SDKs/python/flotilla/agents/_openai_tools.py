@@ -50,7 +50,6 @@ from ._agent_runs import ends_agent, running_delegate
 from ._aliases import copied
 from ._approvals import denial
 from ._calls import (
-    SHOWN_MAX,
     Options,
     as_plain_call,
     call_tool,
@@ -289,8 +288,10 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
 
         is_blocking = getattr(self._inner.on_invoke_tool, _SYNC_FUNCTION_TOOL_MARKER, False)
         usage = _ToolUsage(ctx.usage)
+        shown: object = None
 
         async def invoke() -> dict[str, Any]:
+            nonlocal shown
             own = copy.copy(ctx)
             own.usage, own.context = usage.for_attempt(), own_context.get()
             # A policy for approvals has parsed these, and the attempts would share them.
@@ -300,7 +301,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
             members = _members_of(ctx.agent)
             try:
                 async with asyncio.timeout(self._timeout) as timer:
-                    outcome = self._dump(await self._invoke_tool_impl(own, input))
+                    outcome = self._dump(result := await self._invoke_tool_impl(own, input))
             except Exception:
                 if not timer.expired():
                     raise
@@ -312,13 +313,14 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                     f"{name} of an agent has changed while its tool '{call.name}' ran, and a restart undoes that; "
                     "use is_enabled or instructions that read the context"
                 )
+            shown = self._shown(result)
             return outcome
 
         outcome = await call_tool(
             call,
             invoke,
             self._options,
-            lambda each: (each.get("shown", each["output"]), False),
+            lambda _: (shown, False),
             ctx.context,
             closure=self._closure,
             is_blocking=is_blocking,
@@ -356,8 +358,7 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
                 return {"output": plain}
             with contextlib.suppress(Exception):
                 if _is_same(back := self._result.validate_python(plain), result):
-                    shown = {"shown": text[:SHOWN_MAX]} if isinstance(text := self._shown(result), str) else {}
-                    return {"output": plain, "isTyped": True} | shown | lost_set_fields(result, back)
+                    return {"output": plain, "isTyped": True} | lost_set_fields(result, back)
             if self._inner.output_json_schema:
                 self._warn_guardrails(result, "JSON")
                 return {"output": plain}
@@ -372,14 +373,19 @@ class Invoker(_FailureHandlingFunctionToolInvoker):
 
     def _shown(self, result: object) -> object:
         """Returns what readers get. The JSON of an object also has the fields that its text hides from the model."""
-        if self._inner.output_json_schema or agents.ItemHelpers._convert_tool_output_as_structured(result) is not None:
-            return result
         try:
+            if (adapter := self._inner._output_type_adapter) is not None:
+                valid = adapter.validate_json(result) if isinstance(result, str) else adapter.validate_python(result)
+                return adapter.dump_python(valid, mode="json", by_alias=True)
+            if self._inner.output_json_schema:
+                return result
+            if (parts := agents.ItemHelpers._convert_tool_output_as_structured(result)) is not None:
+                return parts
             plain = to_jsonable_python(result := without_iterators(result), bytes_mode="base64")
             return result if repr(plain) == repr(result) else str(result)
         except Exception:
-            # Its text may hold an address, which differs in a replay.
-            return type(result).__name__
+            # Its text may hold an address, which differs in an inline tool's replay.
+            return type(result).__name__ if self._options.inline or self._inner.output_json_schema else str(result)
 
     def _warn_guardrails(self, result: object, form: str) -> None:
         if is_guarded.get():
