@@ -1,6 +1,7 @@
 """A deploy changes the route that a graph has already taken."""
 
 import asyncio
+import collections
 import enum
 import operator
 import uuid
@@ -15,7 +16,7 @@ from langgraph.types import Command, Send, interrupt
 import flotilla
 import test_langgraph as graphs
 from flotilla.langgraph import checkpointer
-from shops import deployed, reason_for_pause
+from shops import deploy, deployed, events_of, evict, reason_for_pause
 from test_step_nodes import nothing
 
 pytestmark = pytest.mark.flotilla
@@ -179,6 +180,71 @@ async def test_an_operator_may_accept_the_other_route(ledger, caplog):
         while len(ledger) < 2:
             await asyncio.sleep(0.01)
     assert ledger == [("refund", 80), ("reject", 80)]
+    caplog.clear()
+
+
+def claims(ledger, settings):
+    """Its graph ends with the step `mail`, and an approval follows."""
+    mail = flotilla.step(lambda: ledger.append("mail"), name="mail")
+
+    @flotilla.workflow
+    async def claim() -> list:
+        builder = shop(ledger, names=["refund", "reject", "voucher"])
+        graph = builder.add_conditional_edges("review", lambda state: settings["target"]).compile()
+        result = await graph.ainvoke({"amount": 80})
+        await mail()
+        await flotilla.agents.approval("close")
+        return result["done"]
+
+    return claim
+
+
+@pytest.mark.parametrize("later", ["reject", "voucher"])
+async def test_an_acceptance_covers_only_the_route_of_its_own_deploy(ledger, later, caplog):
+    settings = collections.UserDict(target="refund")
+    async with asyncio.timeout(30), flotilla.Node([claim := claims(ledger, settings)], memory=True) as node:
+        run = await node.start(claim)
+        (request,) = await events_of(run, flotilla.agents.ApprovalRequest, 1)
+        await evict(run)
+        settings.update(target="reject")
+        await run.resume()
+        await reason_for_pause(run)
+        await run.resume(accept=True)
+        while len(ledger) < 3:
+            await asyncio.sleep(0.01)
+        await evict(run)
+        settings.update(target=later)
+        await run.resume()
+        if later == "reject":
+            await flotilla.agents.answer(run, request.id, True)
+            assert await run.result() == ["reject"]
+        else:
+            assert "now would with 'voucher'" in await reason_for_pause(run)
+    assert ledger == [("refund", 80), "mail", ("reject", 80)]
+    caplog.clear()
+
+
+async def test_a_fork_pauses_if_a_later_deploy_changes_its_route(ledger):
+    settings = collections.UserDict(target="refund")
+    async with asyncio.timeout(30), flotilla.Node([claim := claims(ledger, settings)], memory=True) as node:
+        await events_of(source := await node.start(claim), flotilla.agents.ApprovalRequest, 1)
+        await deploy(fork := await source.fork("refund"), lambda: settings.update(target="reject"))
+        assert "now would with 'reject'" in await reason_for_pause(fork)
+    assert ledger == [("refund", 80), "mail"] * 2
+
+
+@pytest.mark.parametrize("step", ["refund", "mail"])
+async def test_a_fork_may_take_another_route_only_if_it_keeps_no_step_of_the_former(ledger, step, caplog):
+    settings = collections.UserDict(target="refund")
+    async with asyncio.timeout(30), flotilla.Node([claim := claims(ledger, settings)], memory=True) as node:
+        await events_of(source := await node.start(claim), flotilla.agents.ApprovalRequest, 1)
+        settings.update(target="reject")
+        fork = await source.fork(step)
+        if step == "refund":
+            await events_of(fork, flotilla.agents.ApprovalRequest, 1)
+        else:
+            assert "now would with 'reject'" in await reason_for_pause(fork)
+    assert ledger[2:] == ([("reject", 80), "mail"] if step == "refund" else [])
     caplog.clear()
 
 

@@ -499,10 +499,14 @@ class Execution(WorkflowLoop):
                 frames.pack(frames.MISMATCH, 0, 0, self.number, 0, name, options(compare=subject), both)
             )
 
-    def doubt(self, reason: str) -> None:
-        """Pauses the run, unless an operator has accepted its history."""
+    def doubt(self, reason: str, *, is_of_path: bool = False) -> None:
+        """Pauses the run, unless an operator has accepted this reason, or has forked the run.
+
+        If the code leaves the path of the history, a fork that keeps later steps pauses too.
+        """
         if self.is_in_turn and not self._is_silent:
-            frame = frames.pack(frames.MISMATCH, 0, 0, self.number, 0, "", options(acceptable=True), reason.encode())
+            own = options(acceptable=True, ofPath=is_of_path or None)
+            frame = frames.pack(frames.MISMATCH, 0, 0, self.number, 0, "", own, reason.encode())
             self.host.output.append(frame)
 
     def suspect(self, change: str) -> None:

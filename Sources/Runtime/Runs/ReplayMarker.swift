@@ -54,6 +54,8 @@ package struct ReplayMarker: Hashable, Sendable {
         case thrown
         /// A strict run was paused for a likely bug. The name is a digest of its kind.
         case suspected
+        /// An acceptance or a fork has covered a doubt of an SDK. The name is a digest of its text.
+        case excused
         /// The function has waited at the position in the name, although it made no call there.
         case idle
         /// A strict run has taken a message for this wait. The receipt itself has the time of the message.

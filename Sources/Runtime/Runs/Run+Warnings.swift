@@ -183,7 +183,7 @@ extension ReplayMarker {
             .inexact,
             .stale, .sentEarlier,
             .tolerated, .idle, .received, .batch, .bypassed, .thrown, .suspected, .unpatched, .shielded, .spared,
-            .queued, .ascending, .descending, .validated, .unrepeated, .handling:
+            .queued, .ascending, .descending, .validated, .unrepeated, .handling, .excused:
             nil
         }
     }

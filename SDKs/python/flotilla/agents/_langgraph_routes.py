@@ -39,7 +39,8 @@ def _doubt(route: _Route, lost: str, new: str) -> None:
     required("a graph").doubt(
         f"after node '{route.node}', a graph has continued with '{lost}', and now would with '{new}', so the work of "
         "both would be done; roll back, or keep the former route for open runs with flotilla.patched; without a "
-        "deploy, a router has read the clock or a random value, or a loop over a set has changed the graphs' order"
+        "deploy, a router has read the clock or a random value, or a loop over a set has changed the graphs' order",
+        is_of_path=True,
     )
 
 

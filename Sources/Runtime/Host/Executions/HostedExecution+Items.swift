@@ -54,7 +54,7 @@ extension HostedExecution {
     }
 
     private func mismatch(_ item: Frame) throws {
-        let options = try item.options("ifStrict", "compare", "inBranch", "handling", "acceptable")
+        let options = try item.options("ifStrict", "compare", "inBranch", "handling", "acceptable", "ofPath")
         if try options.flag("handling") == true {
             let error = thrown(item)
             return state.withLock { $0.handles.handled[item.call] = error }
@@ -78,7 +78,9 @@ extension HostedExecution {
             return
         }
         let reason = String(decoding: item.payload, as: UTF8.self)
-        guard try options.flag("acceptable") != true else { return execution.pauseUnlessAccepted(reason) }
+        guard try options.flag("acceptable") != true else {
+            return execution.pauseUnlessAccepted(reason, isOfPath: try options.flag("ofPath") == true)
+        }
         guard try options.flag("inBranch") != true else { return execution.noteFailedBranch(reason) }
         if try options.flag("ifStrict") == true { _ = execution.pausesIfStrict(reason) } else { pause(reason) }
     }

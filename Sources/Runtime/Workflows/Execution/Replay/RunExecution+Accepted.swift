@@ -27,6 +27,32 @@ extension RunExecution {
     /// Like `isAccepted`, but a retry does not cover the calls before its failure.
     var isExempt: Bool { isAccepted && state.withLock { $0.scheduler.waitedUntil } >= recorded.checkedUntil }
 
+    /// Call this when an SDK suspects a loss, such as a recorded result that may have become another value.
+    /// - Parameter isOfPath: the code leaves the history's path here, so a fork must keep no step after it.
+    package func pauseUnlessAccepted(_ doubt: String, isOfPath: Bool) {
+        guard followsRelease4 else { return }
+        let text = doubt.cut(600)
+        let marker = ReplayMarker(.excused, RecordKey(.step, StepKey(BranchScope.digest(Array(text.utf8)), 0)))
+        // A baseline that only retries have set is no acceptance.
+        if isAccepted, recorded.checkedUntil == .min {
+            guard recorded.steps[marker.key] == nil else { return }
+            if excusesNewDoubt(isOfPath: isOfPath) {
+                if state.withLock({ $0.markers.insert(marker).inserted }) { record(marker) }
+                return
+            }
+        }
+        _ = pause(text, accepting: "continues with what this code does")
+    }
+
+    /// Only the first replay after an acceptance or a fork does, because a later one may have other code.
+    private func excusesNewDoubt(isOfPath: Bool) -> Bool {
+        guard !recorded.isBaselineOfRetry, recorded.steps[recorded.droppedRecordsKey] == nil,
+            recorded.droppedSoFar == nil
+        else { return false }
+        return !isOfPath || recorded.isBaselineOfOperator
+            || state.withLock { $0.unclaimed.firstExemptEffect(after: $0.scheduler.position.ofWaits) == nil }
+    }
+
     /// The times of the failures that have a `retried` marker, in the order of their retries.
     package var retriedFailures: [Int64] {
         state.withLock { $0.matcher.retries }.sorted { $0.retriedAt < $1.retriedAt }.map(\.failedAt)

@@ -77,14 +77,6 @@ extension RunExecution {
         throw await dropAttempt(of: heart.step)
     }
 
-    /// Call this when an SDK suspects a loss, such as a recorded result that may have become another value.
-    package func pauseUnlessAccepted(_ doubt: String) {
-        // A baseline that only retries have set is no acceptance.
-        if followsRelease4, !isAccepted || recorded.checkedUntil > .min {
-            _ = pause(doubt.cut(600), accepting: "continues with what this code does")
-        }
-    }
-
     /// Call this when the input is decoded. A client may send members that the code never had, so the first execution
     /// records which ones it ignores.
     package func checkInput(recorded json: [UInt8], decoded: [UInt8]) throws {
