@@ -82,6 +82,15 @@ def by_label(ledger, target):
     return builder.add_conditional_edges("review", router, {"label": target})
 
 
+def by_step(ledger, target):
+    router = flotilla.step(lambda state: target, name="route")
+    return shop(ledger, flotilla.step(nothing, name="review")).add_conditional_edges("review", router)
+
+
+def after_step(ledger, target):
+    return shop(ledger, flotilla.step(nothing, name="review")).add_conditional_edges("review", lambda state: target)
+
+
 def by_installed_router(ledger, target):
     def router(state):
         return target
@@ -123,6 +132,7 @@ def deployment(before, after, amounts=(80,)):
         (by_router, by_edge),
         (by_router, by_command),
         (by_command, by_edge),
+        (by_step, after_step),
     ],
 )
 async def test_a_run_pauses_before_it_takes_another_route(ledger, before, after):
@@ -148,6 +158,24 @@ async def test_a_route_is_compared_although_a_deploy_renames_its_node_or_its_gra
         else:
             assert "continued with 'refund'" in await reason_for_pause(run)
     assert ledger == [("refund", 80)]
+
+
+@pytest.mark.parametrize("step", ["refund", "voucher"])
+async def test_a_new_destination_counts_as_renamed_only_if_it_calls_a_step_of_the_former(ledger, step):
+    def build(name, step_name):
+        pay = flotilla.step(lambda: ledger.append(step_name), name=step_name)
+
+        async def node(state):
+            await pay()
+
+        return shop(ledger, names=[]).add_node(name, node).add_conditional_edges("review", lambda state: name)
+
+    async with deployment(build("refund", "refund"), build("compensate", step)) as run:
+        if step == "refund":
+            assert await run.result(timeout=30) == [[]]
+        else:
+            assert "now would with 'compensate'" in await reason_for_pause(run)
+    assert ledger == ["refund"]
 
 
 async def test_an_added_node_does_not_excuse_a_route_through_an_existing_one(ledger):

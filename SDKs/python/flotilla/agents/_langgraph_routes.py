@@ -125,7 +125,10 @@ class _Routes:
         added = new - known - {END}
         lost = lost - (self._own.reached_from(added, stops=known) - new)
         gone = lost.difference(self._own.plain, [END])
-        return lost - gone if added or any(new <= each.reached_from(gone) for each in self._formers) else lost
+        if any(new <= each.reached_from(gone) for each in self._formers):
+            return lost - gone
+        renamed = {node for node in gone if not any(each.has_other_work(node, self._own) for each in self._formers)}
+        return lost - renamed if added else lost
 
 
 def _by_run() -> weakref.WeakKeyDictionary[AgentRun, _Routes]:
