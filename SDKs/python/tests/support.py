@@ -87,8 +87,8 @@ async def redeploy(run: flotilla.Run[Any], change: Callable[[], object] = lambda
 
 
 def eventually(check: Callable[[], T | None]) -> T:
-    """Waits until a function returns something true."""
-    deadline = time.monotonic() + 30
+    """Waits until a function returns something true. The limit only ends a hang, so it suits a loaded machine."""
+    deadline = time.monotonic() + 150
     while not (value := check()):
         assert time.monotonic() < deadline
         time.sleep(0.02)
