@@ -15,7 +15,7 @@ from langgraph.types import Command, Send, interrupt
 
 import flotilla
 import test_langgraph as graphs
-from flotilla.langgraph import checkpointer
+from flotilla.langgraph import checkpointer, tool
 from shops import deploy, deployed, events_of, evict, reason_for_pause
 from test_step_nodes import nothing
 
@@ -176,6 +176,34 @@ async def test_a_new_destination_counts_as_renamed_only_if_it_calls_a_step_of_th
         else:
             assert "now would with 'compensate'" in await reason_for_pause(run)
     assert ledger == ["refund"]
+
+
+async def test_a_new_destination_that_calls_another_tool_is_no_renamed_one(ledger):
+    def build(name):
+        async def function() -> None:
+            """Pays."""
+            ledger.append(name)
+
+        function.__name__ = name
+        pay = tool(function)
+
+        async def node(state):
+            await pay.ainvoke({})
+
+        return shop(ledger, names=[]).add_node(name, node).add_conditional_edges("review", lambda state: name)
+
+    async with deployment(build("refund"), build("voucher")) as run:
+        assert "now would with 'voucher'" in await reason_for_pause(run)
+    assert ledger == ["refund"]
+
+
+async def test_a_new_destination_that_leads_elsewhere_is_no_renamed_one(ledger):
+    def build(gate, target):
+        return by_router(ledger, gate).add_node(gate, nothing).add_edge(gate, target)
+
+    async with deployment(build("approve", "refund"), build("decline", "reject")) as run:
+        assert "now would with 'decline'" in await reason_for_pause(run)
+    assert ledger == [("refund", 80)]
 
 
 async def test_an_added_node_does_not_excuse_a_route_through_an_existing_one(ledger):

@@ -35,6 +35,10 @@ _UNDO_OUTSIDE = "undo works only in workflow code inside its compensating block"
 class Compensation:
     """Collects undo steps. Create it with `async with flotilla.compensating()`."""
 
+    # An adapter sets these for a framework whose exceptions also steer its own code.
+    _note_undo: Callable[[Scope], None] | None = None
+    _is_failure: Callable[[Scope, BaseException], bool] | None = None
+
     def __init__(self) -> None:
         self._scope: Scope | None = None
         self._undos: list[int] = []
@@ -60,6 +64,8 @@ class Compensation:
         execution, scope = self._execution, self._scope
         if execution.is_over or scope is None or scope.outer is None:
             return
+        if problem is not None and self._is_failure is not None and not self._is_failure(scope, problem):
+            problem = None
         branch = execution.branch()
         missed = branch.missed_cancellation if self._missed_before is None else None
         if problem is None and missed is not None and not branch.owed and await patched(_MISSED_PATCH):
@@ -119,6 +125,8 @@ class Compensation:
         step._bind(execution, number, *kept)
         self._undos.append(number)
         saga.has_undos = True
+        if self._note_undo is not None:
+            self._note_undo(saga)
 
 
 def _tasks_in(scope: Scope, execution: Execution) -> list[Branch]:

@@ -7,7 +7,7 @@ from typing import Any
 from langgraph._internal._runnable import RunnableCallable
 from langgraph.constants import END, START
 
-from ._langgraph_node_kinds import bound_function, called_steps
+from ._langgraph_node_kinds import bound_function, called_steps, called_tools
 
 _PREBUILT = ("langchain.agents.", "langgraph.prebuilt.chat_agent_executor")
 
@@ -19,6 +19,10 @@ def _is_agent(builder: Any) -> bool:
     return any(str(getattr(each, "__module__", "")).startswith(_PREBUILT) for each in functions)
 
 
+def _calls_of(runnable: object) -> list[str]:
+    return [*(called_steps(runnable) or ()), *(f"tool:{each}" for each in called_tools(runnable))]
+
+
 @dataclasses.dataclass
 class Edges:
     """Those of one version of a graph."""
@@ -28,7 +32,7 @@ class Edges:
     plain: dict[str, list[str]]
     #: The nodes with a router or with declared destinations.
     choosers: list[str]
-    #: The `called_steps` of each node that has any.
+    #: The steps and tools that each node calls, if its source shows any.
     calls: dict[str, list[str]]
 
     @classmethod
@@ -41,7 +45,7 @@ class Edges:
         for start, end in sorted(builder._all_edges):
             plain[start].append(end)
         plain |= {node: [END] for node, ends in plain.items() if not ends and node not in choosers}
-        calls = {node: steps for node, each in builder.nodes.items() if (steps := called_steps(each.runnable))}
+        calls = {node: names for node, each in builder.nodes.items() if (names := _calls_of(each.runnable))}
         return cls(graph.get_name(), plain, sorted(choosers), dict(sorted(calls.items())))
 
     def is_choice(self, node: str, successors: Collection[str]) -> bool:
@@ -52,9 +56,12 @@ class Edges:
         """Whether this version may have recorded a route that a later one has fixed."""
         return node in self.plain and self.is_choice(node, later.plain[node])
 
-    def has_other_work(self, node: str, later: "Edges") -> bool:
-        """Whether a node calls steps, and no node of a later version calls any of those."""
-        return node in self.calls and all(set(self.calls[node]).isdisjoint(each) for each in later.calls.values())
+    def may_be_renamed(self, node: str, added: Collection[str], later: "Edges") -> bool:
+        """Whether a later version that lacks a node still makes one of its calls, and still reaches its successors."""
+        calls = set(self.calls.get(node, ()))
+        if calls and all(map(calls.isdisjoint, later.calls.values())):
+            return False
+        return later.reached_from(added).issuperset(later.plain.keys() & self.plain.get(node, ()))
 
     def renamed_choosers(self, later: "Edges") -> dict[str, str]:
         """Returns the name in this version by that in a later one, if a deploy has replaced a single one."""

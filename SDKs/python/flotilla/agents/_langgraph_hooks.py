@@ -40,6 +40,7 @@ from . import (
     _langgraph_numbers,
     _langgraph_refusals,
     _langgraph_routes,
+    _langgraph_sagas,
     _langgraph_sends,
     _langgraph_step_nodes,
     _langgraph_steps,
@@ -242,6 +243,10 @@ def _in_node(config: Any, input: object) -> Iterator[None]:
             yield
         if started is not None:
             check_end(started)
+    except GraphInterrupt:
+        if started is not None:
+            _langgraph_sagas.check_interrupt(started.task_id)
+        raise
     finally:
         running_node.set(outer)
         node_input.set(given)
@@ -409,6 +414,7 @@ def install() -> None:
     _langgraph_numbers.install()
     _langgraph_refusals.install()
     _langgraph_routes.install()
+    _langgraph_sagas.install()
     _langgraph_sends.install()
     _langgraph_step_nodes.install()
     _langgraph_versions.install()

@@ -8,14 +8,16 @@ import weakref
 from collections.abc import Collection
 from typing import Any
 
+from langchain_core.tools import BaseTool
 from langgraph._internal._runnable import RunnableCallable
+from langgraph.prebuilt import ToolNode
 
 from .._steps import Step
 from ._outlines import is_of_application
 from ._sources import free_value
 
 _FUNCTIONS_MAX = 20
-_called = weakref.WeakKeyDictionary[RunnableCallable, list[str]]()
+_called = weakref.WeakKeyDictionary[RunnableCallable, tuple[list[str], list[str]]]()
 
 
 def bound_function(runnable: RunnableCallable) -> functools.partial[Any]:
@@ -37,11 +39,21 @@ def called_steps(runnable: object) -> list[str] | None:
     """Returns the steps that a node or its helpers name, or None if it is a step."""
     if type(runnable) is not RunnableCallable:
         return []
-    if step_name(runnable) is not None:
-        return None
+    return None if step_name(runnable) is not None else _steps_and_tools(runnable)[0]
+
+
+def called_tools(runnable: object) -> list[str]:
+    """Returns those of a `ToolNode`, or those that a plain node or its helpers name."""
+    if isinstance(runnable, ToolNode):
+        return sorted(runnable.tools_by_name)
+    return _steps_and_tools(runnable)[1] if type(runnable) is RunnableCallable and not step_name(runnable) else []
+
+
+def _steps_and_tools(runnable: RunnableCallable) -> tuple[list[str], list[str]]:
     if runnable not in _called:
         named = _named_by(bound_function(runnable).func)
-        _called[runnable] = sorted({each.name for each in named if issubclass(type(each), Step)})
+        steps, tools = ({each.name for each in named if issubclass(type(each), kind)} for kind in (Step, BaseTool))
+        _called[runnable] = sorted(steps), sorted(tools)
     return _called[runnable]
 
 

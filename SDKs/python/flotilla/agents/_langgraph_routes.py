@@ -127,7 +127,7 @@ class _Routes:
         gone = lost.difference(self._own.plain, [END])
         if any(new <= each.reached_from(gone) for each in self._formers):
             return lost - gone
-        renamed = {node for node in gone if not any(each.has_other_work(node, self._own) for each in self._formers)}
+        renamed = {node for node in gone if all(each.may_be_renamed(node, added, self._own) for each in self._formers)}
         return lost - renamed if added else lost
 
 
