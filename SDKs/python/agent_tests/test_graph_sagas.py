@@ -1,6 +1,7 @@
 """LangGraph raises exceptions for an interrupt and for a handoff, which pass through sagas."""
 
 import pytest
+from langgraph.errors import ParentCommand
 from langgraph.graph import START, StateGraph
 from langgraph.types import Command, interrupt
 
@@ -93,3 +94,14 @@ async def test_a_handoff_completes_a_saga():
     builder = StateGraph(dict).add_node(reserve).add_node("ship", lambda state: {"sent": 1}).add_edge(START, "reserve")
     assert await result_of(lambda _: builder.compile().ainvoke({})) == {"sent": 1}
     assert released == []
+
+
+async def test_a_handoff_that_no_graph_takes_fails_a_saga():
+    async def ask(script):
+        with pytest.raises(ParentCommand):
+            async with flotilla.compensating() as saga:
+                saga.undo(release)
+                await sequence(dict, lambda state: Command(goto="ship", graph=Command.PARENT)).compile().ainvoke({})
+
+    await result_of(ask)
+    assert released == ["room"]

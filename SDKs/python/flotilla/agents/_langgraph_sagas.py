@@ -10,7 +10,7 @@ from ._replay import local
 
 _REFUSAL = (
     "a node cannot interrupt after it has registered an undo step, because it would run again; ask with "
-    "flotilla.agents.approval instead, or put the saga around the graph and interrupt in a later node"
+    "flotilla.agents.approval instead, or put the saga around the outermost graph and interrupt in a later node"
 )
 
 
@@ -27,7 +27,8 @@ def _note_undo(saga: Scope) -> None:
 def _is_failure(saga: Scope, problem: BaseException) -> bool:
     if isinstance(problem, GraphInterrupt) and saga.has_undos:
         refuse(_REFUSAL)
-    return not isinstance(problem, ParentCommand)
+    # Outside a node, no graph takes a handoff.
+    return not isinstance(problem, ParentCommand) or running_node.get() is None
 
 
 def check_interrupt(task_id: str) -> None:
