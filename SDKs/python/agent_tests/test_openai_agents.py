@@ -215,6 +215,28 @@ async def test_readers_see_only_the_parts_of_a_structured_result_that_the_model_
     assert shown.result == '[{"type":"input_text","text":"found"}]'
 
 
+class Name(pydantic.BaseModel):
+    name: str
+
+
+class Account(Name):
+    password_hash: str
+
+
+@pytest.mark.parametrize("inline", [False, True])
+async def test_readers_see_only_the_fields_of_a_declared_output_type(inline: bool) -> None:
+    async def lookup() -> Name:
+        return Account(name="ann", password_hash="secret")
+
+    declared = tool(agents.function_tool(lookup, output_type=Name), inline=inline)
+    # Only the Responses API has output types for tools.
+    async with openai.AsyncOpenAI() as client:
+        agent = shop(tools=[declared]).clone(model=model(agents.OpenAIResponsesModel("mock", client)))
+        async with started(output(agent), "lookup") as run:
+            (shown,) = await events_of(run, flotilla.agents.ToolResult)
+    assert shown.result == '{"name":"ann"}'
+
+
 async def test_a_trace_is_exported_once() -> None:
     class Exporter(list[Any]):
         export = list.extend

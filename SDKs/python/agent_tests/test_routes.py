@@ -161,12 +161,14 @@ async def test_a_route_is_compared_although_a_deploy_renames_its_node_or_its_gra
 
 
 @pytest.mark.parametrize("step", ["refund", "voucher"])
-async def test_a_new_destination_counts_as_renamed_only_if_it_calls_a_step_of_the_former(ledger, step):
+async def test_a_new_destination_counts_as_renamed_only_if_it_calls_the_steps_of_the_former(ledger, step):
     def build(name, step_name):
         pay = flotilla.step(lambda: ledger.append(step_name), name=step_name)
+        log = flotilla.step(lambda: None, name="log")
 
         async def node(state):
             await pay()
+            await log()
 
         return shop(ledger, names=[]).add_node(name, node).add_conditional_edges("review", lambda state: name)
 

@@ -86,9 +86,9 @@ async def redeploy(run: flotilla.Run[Any], change: Callable[[], object] = lambda
     await run.resume()
 
 
-def eventually(check: Callable[[], T | None]) -> T:
-    """Waits until a function returns something true. The limit only ends a hang, so it suits a loaded machine."""
-    deadline = time.monotonic() + 150
+def eventually(check: Callable[[], T | None], seconds: float = 30) -> T:
+    """Waits until a function returns something true."""
+    deadline = time.monotonic() + seconds
     while not (value := check()):
         assert time.monotonic() < deadline
         time.sleep(0.02)

@@ -456,7 +456,8 @@ def test_a_request_of_a_handler_is_approved(node: BlockingNode, page: Browser) -
 
 def test_a_request_among_20000_events_is_fetched_once(node: BlockingNode, page: Browser) -> None:
     run = node.start(runs.long_talk, id="long")
-    eventually(lambda: any(each["name"] == "more" for each in run.describe()["waits"]))
+    # This only waits for the events to be written, which is slow on a loaded machine.
+    eventually(lambda: any(each["name"] == "more" for each in run.describe()["waits"]), seconds=150)
     visit(page, "long")
     page.sees("A1", ".approval pre")
     run.signal(runs.more, 1)

@@ -57,9 +57,8 @@ class Edges:
         return node in self.plain and self.is_choice(node, later.plain[node])
 
     def may_be_renamed(self, node: str, added: Collection[str], later: "Edges") -> bool:
-        """Whether a later version that lacks a node still makes one of its calls, and still reaches its successors."""
-        calls = set(self.calls.get(node, ()))
-        if calls and all(map(calls.isdisjoint, later.calls.values())):
+        """Whether a later version that lacks a node still makes its calls, and still reaches its successors."""
+        if set(self.calls.get(node, ())).difference(*later.calls.values()):
             return False
         return later.reached_from(added).issuperset(later.plain.keys() & self.plain.get(node, ()))
 
