@@ -414,6 +414,30 @@ async def test_a_run_pauses_before_a_subgraph_takes_another_route_after_a_breakp
     assert ledger == [("refund", 80)]
 
 
+@pytest.mark.parametrize("how", ["update", "goto"])
+@pytest.mark.parametrize("target", ["refund", "reject", END])
+async def test_the_route_that_a_resumption_chooses_is_compared(ledger, how, target):
+    async def body(settings, wait):
+        config = {"configurable": {"thread_id": "1"}}
+        builder = by_router(ledger, settings["target"]) if how == "update" else shop(ledger)
+        graph = builder.compile(checkpointer(), interrupt_before=["review"] if how == "update" else [])
+        await graph.ainvoke({"amount": 80}, config)
+        if how == "update":
+            await graph.aupdate_state(config, {"amount": 70}, as_node="review")
+        await graph.ainvoke(
+            None if how == "update" else Command(goto=settings["target"], update={"amount": 70}), config
+        )
+        await wait()
+        return []
+
+    async with deployed({"target": "refund"}, {"target": target}, body) as run:
+        if target == "refund":
+            assert await run.result(timeout=30) == []
+        else:
+            assert f"continued with 'refund', and now would with '{target}'" in await reason_for_pause(run)
+    assert ledger == [("refund", 70)]
+
+
 async def test_a_new_graph_does_not_take_the_route_of_a_past_one_after_a_deploy_has_removed_another(ledger):
     async def body(settings, wait):
         for builder in settings["others"]:

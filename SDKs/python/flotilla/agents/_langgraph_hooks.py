@@ -300,7 +300,9 @@ async def _update_seeded(self: Any, config: Any, supersteps: Any) -> Any:
 def _tick_checked(self: AsyncPregelLoop) -> bool:
     if in_workflow():
         proceed()
-    return _tick(self)
+    has_tasks = _tick(self)
+    _langgraph_routes.note_superstep(self)
+    return has_tasks
 
 
 _prepare_handler = _algo.prepare_node_error_handler_task

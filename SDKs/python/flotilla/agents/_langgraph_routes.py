@@ -26,6 +26,9 @@ from ._langgraph_versions import edges_of_running_graph
 from ._replay import count, digest, is_undone, local, retried_failures
 from ._subjects import subject_of
 
+#: Stands for the node before a resumption whose first nodes an update of the state or a `goto` has chosen.
+_RESUMPTION = "__resume__"
+
 
 @dataclasses.dataclass
 class _Route:
@@ -36,8 +39,9 @@ class _Route:
 
 
 def _doubt(route: _Route, lost: str, new: str) -> None:
+    place = "an update of its state or a goto" if route.node == _RESUMPTION else f"node '{route.node}'"
     required("a graph").doubt(
-        f"after node '{route.node}', a graph has continued with '{lost}', and now would with '{new}', so the work of "
+        f"after {place}, a graph has continued with '{lost}', and now would with '{new}', so the work of "
         "both would be done; roll back, or keep the former route for open runs with flotilla.patched; without a "
         "deploy, a router has read the clock or a random value, or a loop over a set has changed the graphs' order",
         is_of_path=True,
@@ -58,6 +62,15 @@ class _Routes:
         self._channels = {f"{NODE}{node}": node for node in own.plain}
         self._visits = collections.Counter[str]()
         self._unchecked = collections.deque[_Route]()
+        self._has_begun = False
+
+    def note_start(self, loop: AsyncPregelLoop) -> None:
+        if not self._has_begun and self._own.plain:
+            has_goto = isinstance(loop.input, Command) and loop.input.goto
+            if has_goto or loop.checkpoint_metadata.get("source") == "update":
+                nodes = [each.name for each in loop.tasks.values()] or [END]
+                self._unchecked.append(_Route(_RESUMPTION, 0, collections.Counter(nodes)))
+        self._has_begun = True
 
     def note(self, tasks: Collection[Any]) -> None:
         """Follows a superstep."""
@@ -79,10 +92,12 @@ class _Routes:
     async def check(self) -> None:
         while self._unchecked:
             route = self._unchecked.popleft()
-            is_rewired = await self._check_edges(route)
-            has_chosen = any(each.may_have_chosen(route.node, self._own) for each in self._formers)
-            if is_rewired or has_chosen or self._own.is_choice(route.node, route.successors):
+            if route.node == _RESUMPTION or await self._check_edges(route) or self._may_have_record(route):
                 await self._check_choice(route)
+
+    def _may_have_record(self, route: _Route) -> bool:
+        has_chosen = any(each.may_have_chosen(route.node, self._own) for each in self._formers)
+        return has_chosen or self._own.is_choice(route.node, route.successors)
 
     async def _key_of(self, route: _Route) -> str:
         """A deploy may change a graph's input or the number of graphs before it, and a set may change their order."""
@@ -148,6 +163,12 @@ def note_graph(loop: AsyncPregelLoop) -> None:
             context = getattr(loop.config.get("configurable", {}).get(RUNTIME), "context", None)
             inputs[thread] = digest([summary(loop.input), subject_of(context)])
         _by_run()[run] = _Routes(inputs.get(thread, ""), versions[0], versions[1:])
+
+
+def note_superstep(loop: AsyncPregelLoop) -> None:
+    """Follows the choice of each superstep's nodes."""
+    if (routes := _of(current_agent())) is not None:
+        routes.note_start(loop)
 
 
 async def check_routes(run: AgentRun | None) -> None:
