@@ -17,6 +17,7 @@ import flotilla
 import test_langgraph as graphs
 from flotilla.langgraph import checkpointer, tool
 from shops import deploy, deployed, events_of, evict, reason_for_pause
+from test_graph_renames import caller_of
 from test_step_nodes import nothing
 
 pytestmark = pytest.mark.flotilla
@@ -170,7 +171,9 @@ async def test_a_new_destination_counts_as_renamed_only_if_it_calls_the_steps_of
             await pay()
             await log()
 
-        return shop(ledger, names=[]).add_node(name, node).add_conditional_edges("review", lambda state: name)
+        # An untouched node has the step `refund` too.
+        builder = shop(ledger, names=[]).add_node("cancel", caller_of(flotilla.step(nothing, name="refund")))
+        return builder.add_node(name, node).add_conditional_edges("review", lambda state: name)
 
     async with deployment(build("refund", "refund"), build("compensate", step)) as run:
         if step == "refund":
@@ -197,6 +200,96 @@ async def test_a_new_destination_that_calls_another_tool_is_no_renamed_one(ledge
     async with deployment(build("refund"), build("voucher")) as run:
         assert "now would with 'voucher'" in await reason_for_pause(run)
     assert ledger == ["refund"]
+
+
+@pytest.mark.parametrize("step", ["refund", "voucher"])
+@pytest.mark.parametrize("form", ["generator", "subgraph", "called subgraph"])
+async def test_the_steps_of_a_destination_count_at_any_depth(ledger, form, step):
+    def build(name, step_name):
+        class Steps:
+            pay = flotilla.step(lambda item: ledger.append(step_name), name=step_name)
+
+        async def node(state):
+            await asyncio.gather(*(Steps.pay(each) for each in [1]))
+
+        inner = StateGraph(Order).add_node(node).add_edge(START, "node").compile()
+
+        async def caller(state):
+            await inner.ainvoke(state)
+
+        own = {"generator": node, "subgraph": inner, "called subgraph": caller}[form]
+        return shop(ledger, names=[]).add_node(name, own).add_conditional_edges("review", lambda state: name)
+
+    async with deployment(build("refund", "refund"), build("compensate", step)) as run:
+        if step == "refund":
+            assert await run.result(timeout=30) == [[]]
+        else:
+            assert "now would with 'compensate'" in await reason_for_pause(run)
+    assert ledger == ["refund"]
+
+
+@pytest.mark.parametrize("is_swapped", [False, True])
+@pytest.mark.parametrize("chooser", ["sender", "branch"])
+async def test_branches_may_change_their_order_but_not_their_destinations(ledger, chooser, is_swapped):
+    def build(amounts, refunded):
+        def target(state):
+            return "refund" if state["amount"] == refunded else "reject"
+
+        def send(state):
+            items = [{"amount": each, "content": "the same"} for each in amounts]
+            return [Send(target(each) if chooser == "sender" else "sort", each) for each in items]
+
+        builder = shop(ledger).add_node("sort", lambda state: Command(goto=Send(target(state), state)))
+        return builder.add_conditional_edges("review", send)
+
+    async with deployment(build([1, 9], 1), build([1, 9], 9) if is_swapped else build([9, 1], 1)) as run:
+        if is_swapped:
+            assert "has continued with other items" in await reason_for_pause(run)
+        else:
+            await run.result(timeout=30)
+    assert sorted(ledger) == [("refund", 1), ("reject", 9)]
+
+
+@pytest.mark.parametrize("target", ["refund", "reject"])
+@pytest.mark.parametrize("is_parallel", [False, True])
+async def test_a_retry_does_not_excuse_the_route_of_another_graph(ledger, is_parallel, target):
+    errors, settings = [ConnectionError("down")], collections.UserDict(target="refund")
+
+    @flotilla.step(retry=flotilla.Retry(attempts=1))
+    async def check(amount: int) -> None:
+        if amount == 1 and errors:
+            raise errors.pop()
+
+    async def review(state):
+        for _ in range(state["amount"]):
+            await check(state["amount"])
+
+    def router(state):
+        return END if state["amount"] == 1 else settings["target"]
+
+    @flotilla.workflow
+    async def batch() -> None:
+        graph = shop(ledger, review).add_conditional_edges("review", router).compile()
+        groups = [[1, 3]] if is_parallel else [[1], [3]]
+        first, _ = [
+            result
+            for amounts in groups
+            for result in await graph.abatch([{"amount": each} for each in amounts], return_exceptions=True)
+        ]
+        if isinstance(first, Exception):
+            raise first
+
+    async with asyncio.timeout(30), flotilla.Node([batch], memory=True) as node:
+        run = await node.start(batch)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        settings.update(target=target)
+        await run.retry()
+        if target == "refund":
+            await run.result()
+        else:
+            assert "continued with 'refund'" in await reason_for_pause(run)
+    assert ledger == [("refund", 3)]
 
 
 async def test_a_new_destination_that_leads_elsewhere_is_no_renamed_one(ledger):
@@ -524,3 +617,31 @@ async def test_a_retry_may_lead_to_another_route(ledger):
             await run.result(timeout=30)
         await run.retry()
         assert await run.result(timeout=30) == ["refund"]
+
+
+async def test_a_retry_may_resume_a_thread_with_another_route(ledger):
+    errors = [ConnectionError("down")]
+
+    @flotilla.step(retry=flotilla.Retry(attempts=1))
+    def charge() -> None:
+        if errors:
+            raise errors.pop()
+
+    @flotilla.workflow
+    async def flow() -> None:
+        graph, config = shop(ledger).compile(checkpointer()), {"configurable": {"thread_id": "1"}}
+        await graph.ainvoke({"amount": 80}, config)
+        try:
+            await charge()
+        except flotilla.StepFailed:
+            await graph.ainvoke(Command(goto="reject"), config)
+            raise
+        await graph.ainvoke(Command(goto="refund"), config)
+
+    async with asyncio.timeout(30), flotilla.Node([flow], memory=True) as node:
+        run = await node.start(flow)
+        with pytest.raises(flotilla.RunFailed):
+            await run.result()
+        await run.retry()
+        await run.result()
+    assert ledger == [("reject", 80), ("refund", 80)]

@@ -1,11 +1,12 @@
 """Describes which successors of a graph's nodes are fixed, and which a router or a command chooses."""
 
 import dataclasses
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from langgraph._internal._runnable import RunnableCallable
 from langgraph.constants import END, START
+from langgraph.pregel import Pregel
 
 from ._langgraph_node_kinds import bound_function, called_steps, called_tools
 
@@ -19,8 +20,13 @@ def _is_agent(builder: Any) -> bool:
     return any(str(getattr(each, "__module__", "")).startswith(_PREBUILT) for each in functions)
 
 
-def _calls_of(runnable: object) -> list[str]:
-    return [*(called_steps(runnable) or ()), *(f"tool:{each}" for each in called_tools(runnable))]
+def _calls_of(node: Any) -> Iterator[str]:
+    """Includes those of its subgraphs."""
+    yield from called_steps(node.bound) or ()
+    yield from (f"tool:{each}" for each in called_tools(node.bound))
+    for subgraph in node.subgraphs:
+        for inner in subgraph.nodes.values() if isinstance(subgraph, Pregel) else ():
+            yield from _calls_of(inner)
 
 
 @dataclasses.dataclass
@@ -45,7 +51,7 @@ class Edges:
         for start, end in sorted(builder._all_edges):
             plain[start].append(end)
         plain |= {node: [END] for node, ends in plain.items() if not ends and node not in choosers}
-        calls = {node: names for node, each in builder.nodes.items() if (names := _calls_of(each.runnable))}
+        calls = {node: names for node, each in graph.nodes.items() if (names := sorted({*_calls_of(each)}))}
         return cls(graph.get_name(), plain, sorted(choosers), dict(sorted(calls.items())))
 
     def is_choice(self, node: str, successors: Collection[str]) -> bool:
@@ -57,8 +63,9 @@ class Edges:
         return node in self.plain and self.is_choice(node, later.plain[node])
 
     def may_be_renamed(self, node: str, added: Collection[str], later: "Edges") -> bool:
-        """Whether a later version that lacks a node still makes its calls, and still reaches its successors."""
-        if set(self.calls.get(node, ())).difference(*later.calls.values()):
+        """Whether a later version that lacks a node has new ones that make its calls, and reach its successors."""
+        new_calls = (calls for each, calls in later.calls.items() if each not in self.plain)
+        if set(self.calls.get(node, ())).difference(*new_calls):
             return False
         return later.reached_from(added).issuperset(later.plain.keys() & self.plain.get(node, ()))
 

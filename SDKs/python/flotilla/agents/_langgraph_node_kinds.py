@@ -5,7 +5,7 @@ import inspect
 import types
 import typing
 import weakref
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from langchain_core.tools import BaseTool
@@ -67,6 +67,13 @@ def _members(holder: object, names: Collection[str]) -> list[object]:
     return [each.__func__ if type(each) in (staticmethod, classmethod) else each for each in found]
 
 
+def _names_in(code: types.CodeType) -> Iterator[str]:
+    """Includes those of its comprehensions and inner functions."""
+    yield from code.co_names
+    for each in code.co_consts:
+        yield from _names_in(each) if isinstance(each, types.CodeType) else ()
+
+
 def _named_by(node: Any) -> list[Any]:
     """Follows the application's functions, and the methods of the node's object."""
     owner = node.__self__ if inspect.ismethod(node) else node
@@ -75,8 +82,9 @@ def _named_by(node: Any) -> list[Any]:
     for each in pending:
         if type(each) is types.FunctionType and each.__code__ not in seen and len(seen) < _FUNCTIONS_MAX:
             seen.add(code := each.__code__)
-            values = [free_value(each, name) for name in (*code.co_names, *code.co_freevars)]
-            values += [item for holder in (owner, *values) for item in _members(holder, code.co_names)]
+            names = [*_names_in(code)]
+            values = [free_value(each, name) for name in (*names, *code.co_freevars)]
+            values += [item for holder in (owner, *values) for item in _members(holder, names)]
             # Only a coroutine can await a step.
             pending += [item for item in values if type(item) is not types.FunctionType or _is_own_coroutine(item)]
     return pending

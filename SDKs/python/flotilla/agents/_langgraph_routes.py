@@ -15,10 +15,11 @@ from langgraph.pregel._loop import AsyncPregelLoop
 from langgraph.types import Command, Send
 
 from .._execution import in_workflow, required
-from ._agent_runs import AgentRun, current_agent
+from ._agent_runs import AgentRun, current_agent, owner
 from ._decisions import decisions
 from ._endings import summary
 from ._langgraph_edges import Edges
+from ._langgraph_inputs import digest_of_member, members_of
 from ._langgraph_interrupts import thread_of
 from ._langgraph_renames import NODE
 from ._langgraph_repeats import RUNTIME, failed_tasks
@@ -36,12 +37,31 @@ class _Route:
     #: In how many earlier supersteps that node has run.
     visit: int
     successors: collections.Counter[str]
+    #: With several successors: the digest of the branches' items, and that of where each has gone.
+    items: list[str] | None = None
+
+
+def _digests(branches: Collection[tuple[str, object]]) -> list[str] | None:
+    """Takes the successor and the item of each. Neither digest depends on their order."""
+    branches = [(node, item) for node, item in branches if item is not None]
+    if len({node for node, _ in branches}) < 2 or len({id(item) for _, item in branches}) < 2:
+        return None
+    inputs = [(node, members_of(item)) for node, item in branches]
+    # Branches often share a large member.
+    members = {id(each): each for _, own in inputs for each in own.values()}
+    marks = {key: digest_of_member(each) for key, each in members.items()}
+    pairs = sorted((digest({name: marks[id(each)] for name, each in own.items()}), node) for node, own in inputs)
+    return [digest([item for item, _ in pairs]), digest(pairs)]
 
 
 def _doubt(route: _Route, lost: str, new: str) -> None:
+    _doubt_change(route, f"'{lost}', and now would with '{new}'")
+
+
+def _doubt_change(route: _Route, change: str) -> None:
     place = "an update of its state or a goto" if route.node == _RESUMPTION else f"node '{route.node}'"
     required("a graph").doubt(
-        f"after {place}, a graph has continued with '{lost}', and now would with '{new}', so the work of "
+        f"after {place}, a graph has continued with {change}, so the work of "
         "both would be done; roll back, or keep the former route for open runs with flotilla.patched; without a "
         "deploy, a router has read the clock or a random value, or a loop over a set has changed the graphs' order",
         is_of_path=True,
@@ -51,7 +71,7 @@ def _doubt(route: _Route, lost: str, new: str) -> None:
 class _Routes:
     """Those of one run of a graph."""
 
-    def __init__(self, input: str, own: Edges, formers: Sequence[Edges]) -> None:
+    def __init__(self, input: str, started_at: float, own: Edges, formers: Sequence[Edges]) -> None:
         self._own, self._formers = own, formers
         # The records keep the names of the first version.
         first = formers[0] if formers else own
@@ -63,31 +83,37 @@ class _Routes:
         self._visits = collections.Counter[str]()
         self._unchecked = collections.deque[_Route]()
         self._has_begun = False
+        #: When its thread has begun, or the graph around it. Its state may hold the outcome of any later call.
+        self.started_at = started_at
 
     def note_start(self, loop: AsyncPregelLoop) -> None:
         if not self._has_begun and self._own.plain:
             has_goto = isinstance(loop.input, Command) and loop.input.goto
             if has_goto or loop.checkpoint_metadata.get("source") == "update":
-                nodes = [each.name for each in loop.tasks.values()] or [END]
-                self._unchecked.append(_Route(_RESUMPTION, 0, collections.Counter(nodes)))
+                self._add(_RESUMPTION, [(each.name, each.input) for each in loop.tasks.values()] or [(END, None)])
         self._has_begun = True
 
     def note(self, tasks: Collection[Any]) -> None:
         """Follows a superstep."""
-        taken = collections.defaultdict[str, collections.Counter[str]](collections.Counter)
+        taken = collections.defaultdict[str, list[tuple[str, object]]](list)
         for task in (each for each in tasks if each.name in self._own.plain and each.id not in failed_tasks()):
-            taken[task.name].update([*self._successors(task)] or [END])
-        for node, successors in sorted(taken.items()):
-            self._unchecked.append(_Route(node, self._visits[node], successors))
-            self._visits[node] += 1
+            taken[task.name] += [*self._successors(task)] or [(END, task.input)]
+        for node, branches in sorted(taken.items()):
+            self._add(node, branches)
 
-    def _successors(self, task: Any) -> Iterator[str]:
-        yield from (each for each in self._own.plain[task.name] if each != END)
+    def _add(self, node: str, branches: Collection[tuple[str, object]]) -> None:
+        successors = collections.Counter(each for each, _ in branches)
+        self._unchecked.append(_Route(node, self._visits[node], successors, _digests(branches)))
+        self._visits[node] += 1
+
+    def _successors(self, task: Any) -> Iterator[tuple[str, object]]:
+        """Yields each with the item that it gets."""
+        yield from ((each, None) for each in self._own.plain[task.name] if each != END)
         for channel, value in task.writes:
             if isinstance(value, Send):
-                yield value.node
+                yield value.node, value.arg
             elif (node := self._channels.get(channel)) and node not in self._own.plain[task.name]:
-                yield node
+                yield node, task.input
 
     async def check(self) -> None:
         while self._unchecked:
@@ -110,11 +136,21 @@ class _Routes:
 
     async def _check_choice(self, route: _Route) -> None:
         key = await self._key_of(route)
-        own = [route.successors, required("a graph").time(), len(retried_failures())]
+        now = required("a graph").time()
+        own = [route.successors, route.items, self._by_input, now, len(retried_failures())]
         for use in itertools.count():
-            recorded, time, retries = await decisions().fixed(f"route:{key}", own, use)
-            if not is_undone(time, retries):
+            recorded, items, input, time, retries = await decisions().fixed(f"route:{key}", own, use)
+            # A retry may change a route through the graph's input, or through a call that was redone since its start.
+            if not (is_undone(time, retries) and (input != self._by_input or self.started_at <= time < now)):
                 break
+        if (
+            recorded == route.successors
+            and items
+            and route.items
+            and items[0] == route.items[0]
+            and items != route.items
+        ):
+            _doubt_change(route, "other items in its destinations")
         recorded = collections.Counter(recorded)
         new = route.successors - recorded
         if new and (lost := self._replaced({*(recorded - route.successors)}, {*new})):
@@ -162,7 +198,10 @@ def note_graph(loop: AsyncPregelLoop) -> None:
         if loop.input is not None and not isinstance(loop.input, Command):
             context = getattr(loop.config.get("configurable", {}).get(RUNTIME), "context", None)
             inputs[thread] = digest([summary(loop.input), subject_of(context)])
-        _by_run()[run] = _Routes(inputs.get(thread, ""), versions[0], versions[1:])
+        start = outer.started_at if (outer := _of(owner())) else required("a graph").time()
+        if loop.checkpointer:
+            start = local("starts of threads", dict[str, float]).setdefault(thread[0], start)
+        _by_run()[run] = _Routes(inputs.get(thread, ""), start, versions[0], versions[1:])
 
 
 def note_superstep(loop: AsyncPregelLoop) -> None:

@@ -39,6 +39,7 @@ function show({ value, attemptId }) {
     case "approval_request": {
       const choice = add("choice", "", add("approval", `Refund order ${value.arguments.order}?`));
       choice.id = value.id;
+      choice.parentElement.dataset.attempt = attemptId;
       for (const [label, approved] of [["Approve", true], ["Deny", false]]) {
         add(label.toLowerCase(), label, choice, "button").onclick = () => {
           choice.inert = true;
