@@ -52,6 +52,7 @@ def server(running_server: ModelServer, caplog: pytest.LogCaptureFixture) -> Ite
     expected += "|same messages|other messages than|a past run of|no message has the ID|a breakpoint has"
     expected += "|at-most-once tool .* was interrupted|gets the earlier error|lone surrogate|refers to a message"
     expected += "|which its graph lacks|has lost the recorded step|was recorded as a node|a graph has continued with"
+    expected += "|a past handoff"
     assert [line for line in logged if not re.search(expected, line)] == []
 
 

@@ -12,6 +12,7 @@ from langchain.agents import create_agent, middleware
 from pydantic_ai.toolsets import FunctionToolset
 
 import flotilla
+import shops
 import test_langgraph as graphs
 import test_openai_agents as runners
 import test_pydantic_ai as typed
@@ -153,6 +154,91 @@ async def test_a_removed_guardrail_does_not_start_the_call_that_it_has_stopped(n
     async with deployed(old, version(name)) as run:
         assert "call of tool 'pay'" in await reason_for_pause(run)
     assert paid == []
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.parametrize("name", ["openai-agents", "pydantic-ai"])
+async def test_a_call_stays_blocked_while_its_sibling_waits_for_approval(name: str, is_removed: bool) -> None:
+    async def pay(order: str) -> str:
+        """Pays."""
+        return await charge(order)
+
+    class Guard(pydantic_ai.capabilities.AbstractCapability):
+        async def before_tool_execute(self, ctx, *, call, tool_def, args):
+            if call.tool_name == "pay":
+                raise pydantic_ai.exceptions.SkipToolExecution("no")
+            return args
+
+    def build(is_guarded: bool) -> Ask:
+        if name == "pydantic-ai":
+            tools = [pay, pydantic_ai.Tool(look, requires_approval=True)]
+            return typed.output(typed.shop(*[Guard()] * is_guarded, Durability(), tools=tools))
+        guard = agents.ToolInputGuardrail(lambda _: agents.ToolGuardrailFunctionOutput.reject_content("no"))
+        tools = [
+            agents.function_tool(pay, tool_input_guardrails=[guard] * is_guarded),
+            agents.function_tool(look, needs_approval=True),
+        ]
+        return runners.output(runners.shop(tools=[*map(openai_agents.tool, tools)]))
+
+    paid.clear()
+    async with shops.deployed(
+        {"ask": build(True)}, {"ask": build(not is_removed)}, lambda settings, _: in_list(settings["ask"]("pay look"))
+    ) as run:
+        if is_removed:
+            assert "call of tool 'pay'" in await reason_for_pause(run)
+        else:
+            await run.result(timeout=30)
+    assert paid == []
+
+
+async def in_list(answer: Any) -> list[Any]:
+    return [await answer]
+
+
+async def test_a_handler_may_approve_more_calls_after_a_deploy() -> None:
+    async def pay(order: str) -> str:
+        """Pays."""
+        return await charge(order)
+
+    def build(*names: str) -> Ask:
+        def handle(ctx, requests):
+            approved = (each for each in requests.approvals if each.tool_name in names)
+            return pydantic_ai.DeferredToolResults(approvals={each.tool_call_id: True for each in approved})
+
+        tools = [pydantic_ai.Tool(each, requires_approval=True) for each in (pay, look)]
+        handler = pydantic_ai.capabilities.HandleDeferredToolCalls(handle)
+        return typed.output(typed.shop(handler, Durability(), tools=tools))
+
+    async with deployed(build("pay"), build("pay", "look"), True, "pay look") as run:
+        await run.result(timeout=30)
+    assert len(paid) == 2
+
+
+async def test_handoffs_that_follow_approvals_have_their_own_targets() -> None:
+    async def ask(script: str) -> list[str]:
+        tools = [openai_agents.tool(agents.function_tool(look, needs_approval=True))]
+        agent = runners.shop(tools=tools, handoffs=[runners.shop("eu"), runners.shop("us")])
+        return [(await openai_agents.run(agent, f"look transfer_to_{each}")).last_agent.name for each in ("eu", "us")]
+
+    async with started(ask, "") as run:
+        for count in 1, 2:
+            await answer(run, (await events_of(run, ApprovalRequest, count))[-1].id, True)
+        assert await run.result(timeout=30) == ["eu", "us"]
+
+
+@pytest.mark.parametrize("target", ["eu", "us"])
+async def test_a_handoff_keeps_its_target(target: str) -> None:
+    async def body(settings: Any, wait: Any) -> list[str]:
+        handoff = agents.handoff(runners.shop(settings["target"]), tool_name_override="billing")
+        result = await openai_agents.run(runners.shop(handoffs=[handoff]), "billing")
+        await wait()
+        return [result.last_agent.name]
+
+    async with shops.deployed({"target": "eu"}, {"target": target}, body) as run:
+        if target == "eu":
+            assert await run.result(timeout=30) == ["eu"]
+        else:
+            assert "a past handoff has led to 'eu'" in await reason_for_pause(run)
 
 
 @pytest.mark.parametrize("source", ["delegate", "predicate", "inline predicate"])

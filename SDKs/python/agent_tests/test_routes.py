@@ -16,7 +16,7 @@ from langgraph.types import Command, Send, interrupt
 import flotilla
 import test_langgraph as graphs
 from flotilla.langgraph import checkpointer, tool
-from shops import deploy, deployed, events_of, evict, reason_for_pause
+from shops import deploy, deployed, events_of, evict, reason_for_pause, result_of
 from test_graph_renames import caller_of
 from test_step_nodes import nothing
 
@@ -645,3 +645,45 @@ async def test_a_retry_may_resume_a_thread_with_another_route(ledger):
         await run.retry()
         await run.result()
     assert ledger == [("reject", 80), ("refund", 80)]
+
+
+@pytest.mark.parametrize("is_added", [False, True])
+async def test_another_graph_with_the_same_input_does_not_hide_a_changed_route(ledger, is_added):
+    check = StateGraph(Order).add_node("check", nothing).add_conditional_edges(START, lambda state: "check")
+    others = [(check, {"amount": 80})]
+    before, after = ([(by_router(ledger, each), {"amount": 80})] for each in ("refund", "reject"))
+    async with in_turn(*((before, others + after) if is_added else (others + before, after))) as run:
+        assert "continued with 'refund'" in await reason_for_pause(run)
+    assert ledger == [("refund", 80)]
+
+
+@pytest.mark.parametrize("target", ["refund", "reject"])
+async def test_routes_are_compared_although_a_deploy_renames_several_deciding_nodes(ledger, target):
+    def build(first, second, target):
+        builder = shop(ledger).add_node(first, lambda state: Command(goto=second)).add_edge("review", first)
+        return builder.add_node(second, lambda state: Command(goto=target))
+
+    async with deployment(build("a", "b", "refund"), build("sort", "decide", target)) as run:
+        if target == "refund":
+            assert await run.result(timeout=30) == [["refund"]]
+        else:
+            assert "now would with 'reject'" in await reason_for_pause(run)
+    assert ledger == [("refund", 80)]
+
+
+async def test_a_resumption_asks_a_failed_router_again(ledger):
+    async def ask(script):
+        errors = [ConnectionError("down")]
+
+        def router(state):
+            if errors:
+                raise errors.pop()
+            return "refund"
+
+        builder = shop(ledger, lambda state: {"amount": 70}).add_conditional_edges("review", router)
+        graph, config = builder.compile(checkpointer()), {"configurable": {"thread_id": "1"}}
+        with pytest.raises(ConnectionError):
+            await graph.ainvoke({"amount": 80}, config)
+        return await graph.ainvoke(None, config)
+
+    assert await result_of(ask) == {"amount": 70, "done": ["refund"]}

@@ -36,7 +36,7 @@ from .agents._agent_runs import agent_run
 from .agents._approvals import DENIED, approve
 from .agents._calls import Options, check_no_options, refuse, refuse_in_step
 from .agents._connections import guard_connections
-from .agents._decisions import needs_same_approvals
+from .agents._decisions import decisions, needs_same_approvals
 from .agents._endings import endings
 from .agents._errors import CallFailed
 from .agents._model_requests import request_model, shaping_options
@@ -104,6 +104,7 @@ async def _run_with_approvals(
         # The state has the context, and with it the answers.
         options.pop("context", None)
         try:
+            await decisions().settle_siblings({each.call_id for each in result.interruptions})
             await asyncio.gather(*map(ask, result.interruptions))
         except BaseException:
             _openai_tools.forget_delegates(input)

@@ -36,6 +36,7 @@ from .agents import (
     MODEL_RETRY,
     _pydantic_arguments,
     _pydantic_backend,
+    _pydantic_deferrals,
     _pydantic_ids,
     _pydantic_models,
     _pydantic_sessions,
@@ -277,6 +278,7 @@ class Durability(durable.BaseDurabilityCapability[Any]):
             answer = await approve(call_of(call), self._approval_timeout, ctx.deps)
             results.approvals[call.tool_call_id] = answer.approved or ToolDenied(answer.reason)
 
+        await _pydantic_deferrals.settle_siblings()
         await asyncio.gather(*map(ask, requests.approvals))
         return results
 
@@ -344,6 +346,7 @@ def _tool_options(ctx: RunContext[Any]) -> Mapping[str, Options]:
 
 
 _pydantic_arguments.install()
+_pydantic_deferrals.install()
 _pydantic_backend.install(_tool_options)
 _pydantic_models.install()
 _pydantic_sessions.install()

@@ -61,6 +61,7 @@ def create_app(data: str, origins: list[str]) -> FastAPI:
 
     @app.exception_handler(flotilla.NotFound)
     @app.exception_handler(flotilla.AlreadyCompleted)
+    @app.exception_handler(flotilla.Conflict)
     @app.exception_handler(flotilla.WrongState)
     async def refuse(request: Request, error: Exception) -> JSONResponse:
         return JSONResponse({"detail": str(error)}, 404 if isinstance(error, flotilla.NotFound) else 409)

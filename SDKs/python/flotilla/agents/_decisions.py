@@ -148,6 +148,12 @@ class Decisions:
         """Whether a model has made a call."""
         return any(each.call.call_id == call.call_id for each in self._open)
 
+    def key_of(self, call_id: str) -> str | None:
+        """Returns that of the running agent's latest open call with an ID."""
+        run = owner()
+        own = (each for each in reversed(self._open) if each.call.call_id == call_id and each.belongs_to(run))
+        return next((each.key for each in own), None)
+
     def note_failure(self) -> None:
         """Follows a failed step of the running task's call."""
         for each in self._open:
@@ -173,6 +179,13 @@ class Decisions:
         for each, decision in due:
             await self._leave(each, decision, required("an agent").time() if each.has_failed else None)
         return sorted(keys)
+
+    async def settle_siblings(self, waiting: Collection[object]) -> None:
+        """Precedes the approvals of the `waiting` IDs. A guardrail has answered the other calls that have not begun."""
+        run = owner()
+        for each in [each for each in self._open if each.owner is run and each.call.call_id not in waiting]:
+            if not each.decisions:
+                await self._leave(each, "answered")
 
     async def _end(self, run: AgentRun, problem: BaseException | None) -> None:
         # A strict run pauses for a bug, and its fix must be free to start the calls.

@@ -69,11 +69,6 @@ class Edges:
             return False
         return later.reached_from(added).issuperset(later.plain.keys() & self.plain.get(node, ()))
 
-    def renamed_choosers(self, later: "Edges") -> dict[str, str]:
-        """Returns the name in this version by that in a later one, if a deploy has replaced a single one."""
-        old, new = set(self.choosers).difference(later.plain), set(later.choosers).difference(self.plain)
-        return {new.pop(): old.pop()} if len(old) == len(new) == 1 else {}
-
     def reached_from(self, nodes: Iterable[str], stops: Collection[str] = ()) -> set[str]:
         """Returns those nodes, and all that must follow them, up to any of the `stops`."""
         found = set(pending := [*nodes])

@@ -69,7 +69,7 @@ from ._langgraph_repeats import (
     running_graphs,
     running_node,
 )
-from ._langgraph_retries import prepare_retry, run_attempts, run_timed, should_retry_on, sleep
+from ._langgraph_retries import drop_unrouted_update, prepare_retry, run_attempts, run_timed, should_retry_on, sleep
 from ._langgraph_saver import Saver, requests_of, withdraw
 from ._replay import stable_id
 from ._request_sequences import check_last_request
@@ -161,6 +161,8 @@ def _commit_noted(self: PregelRunner, task: Any, exception: BaseException | None
         (tasks.add if isinstance(exception, GraphInterrupt) else tasks.discard)(task.id)
         has_failed = isinstance(exception, Exception) and not isinstance(exception, GraphBubbleUp)
         (failed_tasks().add if has_failed else failed_tasks().discard)(task.id)
+        if has_failed and not self._should_route_to_error_handler(task):
+            drop_unrouted_update(task)
         if isinstance(exception, GraphInterrupt):
             answers_of(task.id).note_interrupt(task.writes, exception)
             interrupt_ids().note(task, exception)

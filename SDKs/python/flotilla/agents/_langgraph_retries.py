@@ -49,17 +49,21 @@ def run_attempts(task: Any, *args: Any, **kwargs: Any) -> Any:
     return run()
 
 
+def drop_unrouted_update(task: Any) -> None:
+    """Follows a node's failure or cancellation. LangGraph would take an update for its end, and skip its router."""
+    if not all(isinstance(each, ChannelWrite) for each in task.writers):
+        answers = [each for each in task.writes if each[0] == RESUME]
+        task.writes.clear()
+        task.writes.extend(answers)
+
+
 async def _run_to_writes(task: Any, *args: Any, **kwargs: Any) -> Any:
     """A cancelled node writes the result of its step and its route, or a resumption would repeat that step."""
     with delaying(required("a node")):
         try:
             return await _run(task, *args, **kwargs)
         except asyncio.CancelledError:
-            if not all(isinstance(each, ChannelWrite) for each in task.writers):
-                # It has a router. LangGraph would take its update for its end, and never follow the route.
-                answers = [each for each in task.writes if each[0] == RESUME]
-                task.writes.clear()
-                task.writes.extend(answers)
+            drop_unrouted_update(task)
             raise
 
 

@@ -10,7 +10,7 @@ import weakref
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
-from langgraph.constants import END
+from langgraph.constants import END, START
 from langgraph.pregel._loop import AsyncPregelLoop
 from langgraph.types import Command, Send
 
@@ -41,6 +41,18 @@ class _Route:
     items: list[str] | None = None
 
 
+@dataclasses.dataclass
+class _Record:
+    successors: dict[str, int]
+    items: list[str] | None
+    #: Identifies the graph's run by its input.
+    input: str
+    time: float
+    retries: int
+    #: Whether a replay has first taken the route, as that of an added or a renamed node.
+    is_of_replay: bool
+
+
 def _digests(branches: Collection[tuple[str, object]]) -> list[str] | None:
     """Takes the successor and the item of each. Neither digest depends on their order."""
     branches = [(node, item) for node, item in branches if item is not None]
@@ -54,11 +66,11 @@ def _digests(branches: Collection[tuple[str, object]]) -> list[str] | None:
     return [digest([item for item, _ in pairs]), digest(pairs)]
 
 
-def _doubt(route: _Route, lost: str, new: str) -> None:
-    _doubt_change(route, f"'{lost}', and now would with '{new}'")
+def _replacement(lost: Collection[str], new: Collection[str]) -> str:
+    return f"'{min(lost)}', and now would with '{min(new)}'" if lost else ""
 
 
-def _doubt_change(route: _Route, change: str) -> None:
+def _doubt(route: _Route, change: str) -> None:
     place = "an update of its state or a goto" if route.node == _RESUMPTION else f"node '{route.node}'"
     required("a graph").doubt(
         f"after {place}, a graph has continued with {change}, so the work of "
@@ -73,9 +85,9 @@ class _Routes:
 
     def __init__(self, input: str, started_at: float, own: Edges, formers: Sequence[Edges]) -> None:
         self._own, self._formers = own, formers
-        # The records keep the names of the first version.
-        first = formers[0] if formers else own
-        name, self._names = first.graph, first.renamed_choosers(own)
+        # Most graphs have no name. The records keep the nodes of the first version that has one of the present ones.
+        first = next((each for each in formers if each.plain.keys() & own.plain.keys() > {START}), own)
+        name = digest([first.graph, [*first.plain]])
         self._by_input = digest([name, input, count(f"routes:{name}:{input}")])
         self._by_position = digest([name, count(f"routes:{name}")])
         self._id: str | None = None
@@ -132,29 +144,44 @@ class _Routes:
             own = self._by_input if self._by_position in used else self._by_position
             used.add(id := await decisions().fixed(f"routes of input:{self._by_input}", own, 0))
             self._id = id
-        return digest([self._id, self._names.get(route.node, route.node), route.visit])
+        return digest([self._id, route.node, route.visit])
+
+    async def _record_of(self, route: _Route, own: _Record | None) -> _Record | None:
+        """Returns the one that no retry has undone. Without an `own` one, it only looks."""
+        key, now = await self._key_of(route), required("a graph").time()
+        for use in itertools.count():
+            if (members := await decisions().fixed(f"route:{key}", own and dataclasses.astuple(own), use)) is None:
+                if own is None:
+                    break
+                continue
+            record = _Record(*members)
+            # A retry may change a route through the graph's input, or through a call that was redone since its start.
+            may_differ = record.input != self._by_input or self.started_at <= record.time < now
+            if not (may_differ and is_undone(record.time, record.retries)):
+                return record
+        return None
 
     async def _check_choice(self, route: _Route) -> None:
-        key = await self._key_of(route)
-        now = required("a graph").time()
-        own = [route.successors, route.items, self._by_input, now, len(retried_failures())]
-        for use in itertools.count():
-            recorded, items, input, time, retries = await decisions().fixed(f"route:{key}", own, use)
-            # A retry may change a route through the graph's input, or through a call that was redone since its start.
-            if not (is_undone(time, retries) and (input != self._by_input or self.started_at <= time < now)):
-                break
-        if (
-            recorded == route.successors
-            and items
-            and route.items
-            and items[0] == route.items[0]
-            and items != route.items
-        ):
-            _doubt_change(route, "other items in its destinations")
-        recorded = collections.Counter(recorded)
+        execution = required("a graph")
+        facts = self._by_input, execution.time(), len(retried_failures()), execution.is_replaying
+        records = [await self._record_of(route, _Record({**route.successors}, route.items, *facts))]
+        is_new = route.node in self._own.plain and any(route.node not in each.plain for each in self._formers)
+        if is_new and records[0] and records[0].is_of_replay:
+            # The node may have had the name of any that the graph has lost.
+            gone = sorted({node for each in self._formers for node in each.plain}.difference(self._own.plain))
+            others = [await self._record_of(dataclasses.replace(route, node=node), None) for node in gone]
+            records = others if any(others) else records
+        changes = [self._change(route, each) for each in records if each]
+        if all(changes):
+            _doubt(route, changes[0])
+
+    def _change(self, route: _Route, record: _Record) -> str:
+        """Describes a difference that no harmless deploy explains, or is empty."""
+        recorded, items = collections.Counter(record.successors), record.items
+        if recorded == route.successors and items and route.items and items[0] == route.items[0]:
+            return "" if items == route.items else "other items in its destinations"
         new = route.successors - recorded
-        if new and (lost := self._replaced({*(recorded - route.successors)}, {*new})):
-            _doubt(route, min(lost), min(new))
+        return _replacement(self._replaced({*(recorded - route.successors)}, {*new}), new) if new else ""
 
     async def _check_edges(self, route: _Route) -> bool:
         """A plain edge has no record, but the graph's former versions have it. Returns whether one is rewired."""
@@ -166,7 +193,7 @@ class _Routes:
             if lost := self._replaced(lost, new):
                 key = await self._key_of(route)
                 if await decisions().fixed(f"lost edge:{key}", required("a graph").is_replaying, 0):
-                    _doubt(route, min(lost), min(new))
+                    _doubt(route, _replacement(lost, new))
                 return True
         return False
 

@@ -1,4 +1,7 @@
-"""Records the defaults of a handoff's input. The SDK validates it where it cannot await, so this does that earlier."""
+"""Records the target of a handoff, and the defaults of its input.
+
+The SDK validates the input where it cannot await, so this does that earlier.
+"""
 
 import contextlib
 import importlib
@@ -10,7 +13,8 @@ from typing import Any
 from agents.run_internal import turn_resolution
 from agents.util import _json
 
-from .._execution import in_workflow
+from .._execution import in_workflow, required
+from ._decisions import decisions
 from ._outputs import with_defaults
 
 _execute = turn_resolution.execute_handoffs
@@ -29,7 +33,21 @@ async def _execute_with_defaults(*, run_handoffs: Any, **others: Any) -> Any:
                 inputs[text] = adapter.validate_json(text, strict=True)
     if inputs:
         inputs[text] = await with_defaults(inputs[text], text)
-    return await _execute(run_handoffs=run_handoffs, **others)
+    result = await _execute(run_handoffs=run_handoffs, **others)
+    if in_workflow() and (target := getattr(result.next_step, "new_agent", None)):
+        await _check_target(run_handoffs[0].tool_call.call_id, target.name)
+    return result
+
+
+async def _check_target(call_id: str, name: str) -> None:
+    """The requests after a handoff have the name of the first agent."""
+    if (key := decisions().key_of(call_id)) and (
+        recorded := await decisions().fixed(f"handoff:{key}", name, 0)
+    ) != name:
+        required("a handoff").doubt(
+            f"a past handoff has led to '{recorded}', and now would to '{name}', which would get that agent's answers "
+            "and approvals; that is right only if the agent was renamed"
+        )
 
 
 def _validate(*, json_str: str, **options: Any) -> Any:
