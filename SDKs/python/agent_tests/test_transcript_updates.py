@@ -200,3 +200,13 @@ async def test_a_later_task_may_summarize_what_two_others_have_read_and_saved(pr
         return await transcript.read()
 
     assert await result_of(ask) == [*preamble, "summary"]
+
+
+async def test_an_update_tells_a_boolean_from_an_equal_number():
+    async def ask(_):
+        await update({"flags": [1]})
+        await transcript.read()
+        await update({"flags": [True]})
+        return repr(await transcript.read())
+
+    assert await result_of(ask) == "[{'flags': [True]}]"

@@ -24,6 +24,7 @@ from ._replay import count, digest
 from ._withdrawals import announcing_withdrawal, emit_in_step, run_in_step
 
 DENIED = "The tool call was denied."
+_LATE = "The tool call was not approved in time."
 
 
 class Requests:
@@ -134,7 +135,7 @@ async def _outcome(id: str, decision: Awakeable[bool]) -> ApprovalAnswer:
     except UndecodableResult:
         return ApprovalAnswer(id, False, "The tool call was not approved, because the answer was not a boolean.")
     except TimedOut:
-        return ApprovalAnswer(id, False, "The tool call was not approved in time.")
+        return ApprovalAnswer(id, False, _LATE)
     return ApprovalAnswer(id, approved, "" if approved else DENIED)
 
 
@@ -143,13 +144,16 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
     # The encoding sorts sets.
     own = digest([origin.get(), parse(encode(shown))])
     await _check_place(name, own)
+    run_id = required("an approval").info.run_id
     while True:
         # Some providers reuse the IDs of calls, and a late answer must not approve another call.
         id = (await uuid(f"approval:{name}:{own}")).hex
+        asker = run_id if timeout is None else await decisions().fixed(f"asker:{id}", run_id, 0)
         decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
-        if (
-            outcome := await _answer_to(ApprovalRequest(id, call_id, name, shown, decision.token), decision)
-        ) is not None:
+        outcome = await _answer_to(ApprovalRequest(id, call_id, name, shown, decision.token), decision)
+        is_late = timeout is not None and outcome == ApprovalAnswer(id, False, _LATE)
+        # A fork inherits the deadline of an open request, but not its answer. An earlier timeout has its record.
+        if outcome is not None and not (is_late and await decisions().fixed(f"inherited:{id}", asker != run_id, 0)):
             return outcome
         own = id
 

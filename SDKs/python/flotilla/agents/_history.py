@@ -18,6 +18,15 @@ T = TypeVar("T")
 _PREAMBLE_MAX = 2
 
 
+def _swaps_boolean(new: object, old: object) -> bool:
+    """Takes values that Python calls equal, as it does 1 and True."""
+    if type(new) is dict and type(old) is dict:
+        return any(_swaps_boolean(item, old[key]) for key, item in new.items() if type(item) is not str)
+    if type(new) is list and type(old) is list:
+        return any(map(_swaps_boolean, new, old))
+    return (type(new) is bool) != (type(old) is bool)
+
+
 class _Update:
     """Compares new items with the stored ones, by their JSON."""
 
@@ -26,7 +35,8 @@ class _Update:
         versions = versions_of(transcript.name)
         self._latest, self._was_read = versions.latest, versions.last_reader is not None
         self._origins: list[Write | None] = [None] * (len(before) - len(versions.origins)) + versions.origins
-        self.replaces = (kept := items[: len(before)]) != before and recordable(kept) != before
+        is_equal = (kept := items[: len(before)]) == before or recordable(kept) == before
+        self.replaces = not is_equal or _swaps_boolean(kept, before)
 
     def _keys(self, items: Sequence[Any]) -> list[str]:
         payload, _ = self._transcript._codec.check(recordable([*items]), is_internal=True)

@@ -14,7 +14,7 @@ const controls = {
   resume: [(run) => run.status === "paused", "Resumes the run after its last recorded step. If the code still differs from the history, the run pauses again."],
   cancel: [isOpen, "Requests cancellation. The workflow is notified, and may compensate its earlier steps."],
   terminate: [isOpen, "Terminates the run immediately. The workflow is not notified, and nothing is compensated."],
-  retry: [(run) => run.status === "failed", "Redoes the failures that ended the run, also those of parallel steps and of children. A step runs again even if it is at most once and may have had its effect. Other results are kept."],
+  retry: [(run) => run.status === "failed", "Redoes the failures that ended the run, also those of parallel steps and of children. The parallel nodes of a LangGraph graph need one retry each. A step runs again even if it is at most once and may have had its effect. Other results are kept."],
 };
 
 /// Buttons for what this run's status and the viewer's role allow. Resume and Retry are beside their causes.
@@ -49,7 +49,7 @@ export function controlButton(run, verb) {
 /// - effect: a sentence about what accepting does to this run.
 export const acceptButton = (run, effect) => may("POST /v1/workflows/{id}/resume") && button("Accept the change", () => offer({
   title: `Accept the change for ${run.id}`,
-  says: [effect, " The run continues with the deployed code, including differences that are not reported yet. This cannot be undone."],
+  says: [effect, " The run continues with the deployed code, including differences that are not reported yet. One behind a new call can pause it again. This cannot be undone."],
   verb: "Accept and resume",
   async run() {
     await checkUnchanged(run);
