@@ -226,6 +226,18 @@ async def test_handoffs_that_follow_approvals_have_their_own_targets() -> None:
         assert await run.result(timeout=30) == ["eu", "us"]
 
 
+async def test_a_deploy_may_remove_the_approval_beside_a_filtered_handoff() -> None:
+    def build(asks: bool) -> Ask:
+        tools = [openai_agents.tool(agents.function_tool(look, needs_approval=asks))]
+        handoff = agents.handoff(runners.shop("eu"), input_filter=lambda data: data.clone(new_items=()))
+        return runners.output(runners.shop(tools=tools, handoffs=[handoff]))
+
+    async with deployed(build(True), build(False), True, "look transfer_to_eu") as run:
+        while (status := (await run.describe())["status"]) == "running":
+            await asyncio.sleep(0.01)
+    assert status != "paused"
+
+
 @pytest.mark.parametrize("target", ["eu", "us"])
 async def test_a_handoff_keeps_its_target(target: str) -> None:
     async def body(settings: Any, wait: Any) -> list[str]:

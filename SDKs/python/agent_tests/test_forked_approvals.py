@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import flotilla
-from flotilla.agents import ApprovalRequest, answer, approval
+from flotilla.agents import ApprovalAnswer, ApprovalRequest, answer, approval
 from flotilla.testing import Simulation
 from shops import echo, events_of
 
@@ -34,6 +34,7 @@ async def test_a_fork_asks_again_if_the_deadline_of_its_source_has_passed():
         fork = await source.fork("echo")
         first, second = await events_of(fork, ApprovalRequest, 2)
         assert first.id == request.id != second.id
+        assert "made again" in (await events_of(fork, ApprovalAnswer, 1))[0].reason
         await answer(fork, second.id, True)
         assert await fork.result(timeout=30)
 

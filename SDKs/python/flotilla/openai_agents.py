@@ -104,7 +104,9 @@ async def _run_with_approvals(
         # The state has the context, and with it the answers.
         options.pop("context", None)
         try:
-            await decisions().settle_siblings({each.call_id for each in result.interruptions})
+            # A handoff waits for the approvals of its response.
+            handoffs = [each.tool_call for each in getattr(result._last_processed_response, "handoffs", ())]
+            await decisions().settle_siblings({each.call_id for each in (*result.interruptions, *handoffs)})
             await asyncio.gather(*map(ask, result.interruptions))
         except BaseException:
             _openai_tools.forget_delegates(input)

@@ -150,16 +150,19 @@ async def _request(name: str, arguments: object, call_id: str, timeout: Duration
         id = (await uuid(f"approval:{name}:{own}")).hex
         asker = run_id if timeout is None else await decisions().fixed(f"asker:{id}", run_id, 0)
         decision = await awakeable(f"approval:{name}:{id}", bool, timeout=timeout)
-        outcome = await _answer_to(ApprovalRequest(id, call_id, name, shown, decision.token), decision)
-        is_late = timeout is not None and outcome == ApprovalAnswer(id, False, _LATE)
-        # A fork inherits the deadline of an open request, but not its answer. An earlier timeout has its record.
-        if outcome is not None and not (is_late and await decisions().fixed(f"inherited:{id}", asker != run_id, 0)):
+        request = ApprovalRequest(id, call_id, name, shown, decision.token)
+        if (outcome := await _answer_to(request, decision, is_inherited=asker != run_id)) is not None:
             return outcome
         own = id
 
 
-async def _answer_to(request: ApprovalRequest, decision: Awakeable[bool]) -> ApprovalAnswer | None:
-    """Returns None if the request was approved between its withdrawal and an operator's retry."""
+async def _answer_to(
+    request: ApprovalRequest, decision: Awakeable[bool], *, is_inherited: bool
+) -> ApprovalAnswer | None:
+    """Returns None if the request must be made again.
+
+    It may have been approved between its withdrawal and an operator's retry. A fork may have inherited its deadline.
+    """
 
     async def emit(event: Event) -> None:
         await shield(emit_in_step(f"{event.type}:{id}", event))
@@ -169,12 +172,18 @@ async def _answer_to(request: ApprovalRequest, decision: Awakeable[bool]) -> App
         await checkpoint(f"approval:{id}", request.token)
         await events.emit(request)
 
-    id, outcome = request.id, None
+    id, outcome, is_renewed = request.id, None, False
     await shield(run_in_step(f"{request.type}:{id}", announce))
     try:
         async with announcing_withdrawal(request) as wait:
             given = await _outcome(id, decision)
             outcome = None if given.approved and wait.is_lapsed else given
+        # A timeout before the fork's step has its record.
+        if given == ApprovalAnswer(id, False, _LATE) and await decisions().fixed(f"inherited:{id}", is_inherited, 0):
+            outcome, is_renewed = (
+                ApprovalAnswer(id, False, "The request has expired in a fork, and is made again."),
+                True,
+            )
     except asyncio.CancelledError:
         if outcome is not None and (execution := running()) and not execution.is_over:
             await emit(outcome)
@@ -186,7 +195,7 @@ async def _answer_to(request: ApprovalRequest, decision: Awakeable[bool]) -> App
         raise
     if outcome is not None:
         await emit(outcome)
-    return outcome
+    return None if is_renewed else outcome
 
 
 @overload

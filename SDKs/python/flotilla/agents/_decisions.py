@@ -52,6 +52,7 @@ class OpenCall:
     decisions: list[str] = dataclasses.field(default_factory=list)
     is_orphan: bool = False
     has_siblings: bool = False
+    response_id: str = ""
     has_failed: bool = False
     is_answered: bool = False
     #: An argument that its tool had when the model made the call, and has lost since.
@@ -104,6 +105,7 @@ class Decisions:
         entries = [OpenCall(call, digest([response_id, call]), run, has_siblings=len(calls) > 1) for call in calls]
         self._open += entries
         for each in entries:
+            each.response_id = response_id
             each.join(run)
         if (innermost := current_agent()) is not None:
             innermost.response_id = response_id
@@ -181,9 +183,10 @@ class Decisions:
         return sorted(keys)
 
     async def settle_siblings(self, waiting: Collection[object]) -> None:
-        """Precedes the approvals of the `waiting` IDs. A guardrail has answered the other calls that have not begun."""
-        run = owner()
-        for each in [each for each in self._open if each.owner is run and each.call.call_id not in waiting]:
+        """Precedes approvals. A guardrail has answered each sibling of the `waiting` IDs that has not begun."""
+        own = [each for each in self._open if each.owner is owner()]
+        responses = {each.response_id for each in own if each.call.call_id in waiting}
+        for each in (each for each in own if each.response_id in responses and each.call.call_id not in waiting):
             if not each.decisions:
                 await self._leave(each, "answered")
 

@@ -16,6 +16,8 @@ _is_single = ContextVar("flotilla.is_single_deferral", default=False)
 async def _resolve_noted(self: Any, requests: Any) -> Any:
     outer = _ids.get()
     _ids.set(None if _is_single.get() else {each.tool_call_id for each in (*requests.approvals, *requests.calls)})
+    # The approved tool may run another agent.
+    _is_single.set(False)
     try:
         return await _resolve(self, requests)
     finally:

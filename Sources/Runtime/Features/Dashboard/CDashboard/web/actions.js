@@ -49,7 +49,7 @@ export function controlButton(run, verb) {
 /// - effect: a sentence about what accepting does to this run.
 export const acceptButton = (run, effect) => may("POST /v1/workflows/{id}/resume") && button("Accept the change", () => offer({
   title: `Accept the change for ${run.id}`,
-  says: [effect, " The run continues with the deployed code, including differences that are not reported yet. One behind a new call can pause it again. This cannot be undone."],
+  says: [effect, " The run continues with the deployed code, including differences that are not reported yet. A difference that follows a new call can pause the run again. This cannot be undone."],
   verb: "Accept and resume",
   async run() {
     await checkUnchanged(run);
