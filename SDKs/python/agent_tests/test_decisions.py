@@ -235,7 +235,7 @@ async def test_a_deploy_may_remove_the_approval_beside_a_filtered_handoff() -> N
     async with deployed(build(True), build(False), True, "look transfer_to_eu") as run:
         while (status := (await run.describe())["status"]) == "running":
             await asyncio.sleep(0.01)
-    assert status != "paused"
+    assert status == "completed"
 
 
 @pytest.mark.parametrize("target", ["eu", "us"])

@@ -161,28 +161,6 @@ async def test_a_route_is_compared_although_a_deploy_renames_its_node_or_its_gra
     assert ledger == [("refund", 80)]
 
 
-@pytest.mark.parametrize("step", ["refund", "voucher"])
-async def test_a_new_destination_counts_as_renamed_only_if_it_calls_the_steps_of_the_former(ledger, step):
-    def build(name, step_name):
-        pay = flotilla.step(lambda: ledger.append(step_name), name=step_name)
-        log = flotilla.step(lambda: None, name="log")
-
-        async def node(state):
-            await pay()
-            await log()
-
-        # An untouched node has the step `refund` too.
-        builder = shop(ledger, names=[]).add_node("cancel", caller_of(flotilla.step(nothing, name="refund")))
-        return builder.add_node(name, node).add_conditional_edges("review", lambda state: name)
-
-    async with deployment(build("refund", "refund"), build("compensate", step)) as run:
-        if step == "refund":
-            assert await run.result(timeout=30) == [[]]
-        else:
-            assert "now would with 'compensate'" in await reason_for_pause(run)
-    assert ledger == ["refund"]
-
-
 async def test_a_new_destination_that_calls_another_tool_is_no_renamed_one(ledger):
     def build(name):
         async def function() -> None:
@@ -203,11 +181,16 @@ async def test_a_new_destination_that_calls_another_tool_is_no_renamed_one(ledge
 
 
 @pytest.mark.parametrize("step", ["refund", "voucher"])
-@pytest.mark.parametrize("form", ["generator", "subgraph", "called subgraph"])
-async def test_the_steps_of_a_destination_count_at_any_depth(ledger, form, step):
+@pytest.mark.parametrize("form", ["direct", "generator", "subgraph", "called subgraph"])
+async def test_a_new_destination_counts_as_renamed_only_if_it_calls_the_steps_of_the_former(ledger, form, step):
     def build(name, step_name):
         class Steps:
             pay = flotilla.step(lambda item: ledger.append(step_name), name=step_name)
+            log = flotilla.step(lambda: None, name="log")
+
+        async def direct(state):
+            await Steps.pay(1)
+            await Steps.log()
 
         async def node(state):
             await asyncio.gather(*(Steps.pay(each) for each in [1]))
@@ -217,8 +200,10 @@ async def test_the_steps_of_a_destination_count_at_any_depth(ledger, form, step)
         async def caller(state):
             await inner.ainvoke(state)
 
-        own = {"generator": node, "subgraph": inner, "called subgraph": caller}[form]
-        return shop(ledger, names=[]).add_node(name, own).add_conditional_edges("review", lambda state: name)
+        own = {"direct": direct, "generator": node, "subgraph": inner, "called subgraph": caller}[form]
+        # An untouched node has the step `refund` too.
+        builder = shop(ledger, names=[]).add_node("cancel", caller_of(flotilla.step(nothing, name="refund")))
+        return builder.add_node(name, own).add_conditional_edges("review", lambda state: name)
 
     async with deployment(build("refund", "refund"), build("compensate", step)) as run:
         if step == "refund":

@@ -180,10 +180,8 @@ async def _answer_to(
             outcome = None if given.approved and wait.is_lapsed else given
         # A timeout before the fork's step has its record.
         if given == ApprovalAnswer(id, False, _LATE) and await decisions().fixed(f"inherited:{id}", is_inherited, 0):
-            outcome, is_renewed = (
-                ApprovalAnswer(id, False, "The request has expired in a fork, and is made again."),
-                True,
-            )
+            outcome = ApprovalAnswer(id, False, "The request has expired in a fork, and is made again.")
+            is_renewed = True
     except asyncio.CancelledError:
         if outcome is not None and (execution := running()) and not execution.is_over:
             await emit(outcome)
